@@ -48,12 +48,12 @@ func (a Act) transact(ctx context.Context, db database, operation string, fn fun
 	return db.write(ctx, operation, fn)
 }
 
-// eventKey names the setting that lists the queues which an event concerns, with their brokers. The log's table has no
-// column for a broker.
-func eventKey(number int64) string { return fmt.Sprint(failuredb.PrefixEvent, number) }
+// eventSourcesKey names the setting that lists the queues which an event concerns, with their brokers. The log's table
+// has no column for a broker.
+func eventSourcesKey(number int64) string { return fmt.Sprint(failuredb.PrefixEvent, number) }
 
-// loadedEvent is an event with the queues that it concerns, if the store knows them.
-type loadedEvent struct {
+// eventWithSources is an event with the queues that it concerns, if the store knows them.
+type eventWithSources struct {
 	Event
 	sources []Source
 }
@@ -63,7 +63,7 @@ type loadedEvent struct {
 func (a Act) auditFor(t *tx, sources []Source, e Event) {
 	a.audit(t, e)
 	if len(sources) > 0 {
-		t.SaveSetting(eventKey(t.Counters[failuredb.CounterAudit]), sources)
+		t.SaveSetting(eventSourcesKey(t.Counters[failuredb.CounterAudit]), sources)
 	}
 }
 
@@ -107,33 +107,33 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 	// The temporary store of [Server.NewMirror] forwards its events to the server's log, which is therefore the one to
 	// read. But they lose their plans and groups on the way, so a filter on those must read the temporary log.
 	if f.Plan == 0 && f.Group == "" {
-		db = db.lasting()
+		db = db.lasting() // the server's database, if this is such a temporary store
 	}
 	err = db.read(ctx, "reading the audit log", func(t *tx) error {
-		var groups []string
+		var joinedGroups []string
 		if f.Group != "" {
 			g, err := findGroup(t, f.Group)
 			if err != nil {
 				return err
 			}
-			groups = queryColumn[string](t, `SELECT id FROM {groups} WHERE root = $1`, g.Root)
+			joinedGroups = queryColumn[string](t, `SELECT id FROM {groups} WHERE root = $1`, g.Root)
 		}
-		batch := p.size() + 1
+		batchSize := p.size() + 1
 		if t.scope != nil { // most events may be about other queues
-			batch = max(batch, scopedEventBatch)
+			batchSize = max(batchSize, scopedEventBatch)
 		}
 		var found []Event
 		below := p.below()
 		more := true
 		for round := 0; more && len(found) <= p.size() && round < maxEventBatches; round++ {
-			some := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
+			events := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
 				AND ($5 = '' OR group_id = ANY($6) OR plan_id IN (SELECT plan_id FROM {plan_groups} WHERE group_id = ANY($6)))
-				ORDER BY seq DESC LIMIT $7`, below, microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, groups, batch)
-			more = len(some) == batch
+				ORDER BY seq DESC LIMIT $7`, below, microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, joinedGroups, batchSize)
+			more = len(events) == batchSize
 			if more {
-				below = some[batch-1].Number
+				below = events[batchSize-1].Number
 			}
-			found = append(found, eventsInScope(t, some)...)
+			found = append(found, eventsInScope(t, events)...)
 		}
 		page = pageFrom(found, p, func(e Event) int64 { return e.Number })
 		if more && page.Next == 0 { // the batches ran out before the page was full
@@ -148,17 +148,18 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 func eventsInScope(t *tx, events []Event) []Event {
 	var keys []string
 	for _, e := range events {
-		// The recorded queues give an event its broker, and decide who may see the change of a group.
+		// Two kinds of event need their recorded source queues: one about a queue, to get its Broker, and one about a
+		// group, to decide whether a limited view may show it.
 		isScopedGroupEvent := e.Group != "" && t.scope != nil
 		if e.Queue != "" || isScopedGroupEvent {
-			keys = append(keys, eventKey(e.Number))
+			keys = append(keys, eventSourcesKey(e.Number))
 		}
 	}
 	stored := loadSettings[[]Source](t, keys...)
 	var visible []Event
 	inScope := map[Event]bool{} // a cache, since most events are about the same few plans and groups
 	for _, e := range events {
-		sources := stored[eventKey(e.Number)]
+		sources := stored[eventSourcesKey(e.Number)]
 		if e.Queue != "" && len(sources) == 1 {
 			e.Broker = sources[0].Broker
 		}
@@ -167,7 +168,7 @@ func eventsInScope(t *tx, events []Event) []Event {
 			cacheKey.Number = e.Number
 		}
 		if _, asked := inScope[cacheKey]; !asked {
-			inScope[cacheKey] = t.scope.hasEvent(t, loadedEvent{e, sources})
+			inScope[cacheKey] = t.scope.hasEvent(t, eventWithSources{e, sources})
 		}
 		if inScope[cacheKey] {
 			visible = append(visible, e)
@@ -187,7 +188,7 @@ func queryEvents(t *tx, where string, args ...any) (all []Event) {
 			all = append(all, e)
 		})
 	for i, e := range all {
-		if e.Actor == systemAct.By {
+		if e.Actor == systemAct.By { // the reason for which the store has stopped a plan may quote an error
 			all[i].Why = maskStopReason(t, e.Plan, e.Why)
 		}
 	}

@@ -64,9 +64,9 @@ func (s *Sighting) rules() QueueRules {
 	if s.Typed {
 		return s.Rules
 	}
-	rules := QueueRules{Unread: s.Rules.Unread, Compacted: s.Rules.Compacted}
+	rules := QueueRules{Unread: s.Rules.Unread, Compacted: s.Rules.Compacted} // no sentence carries these two
 	for _, sentence := range s.Limits {
-		readSentence(&rules, sentence)
+		parseLimitSentence(&rules, sentence)
 	}
 	return rules
 }
@@ -75,8 +75,8 @@ func (s *Sighting) rules() QueueRules {
 // risk. [Broker].Limits promises that for limits which come as sentences.
 func (s *Sighting) stopsOnce() bool { return !s.Typed }
 
-// readSentence adds the limit that a sentence describes to rules.
-func readSentence(rules *QueueRules, sentence string) {
+// parseLimitSentence adds the limit that a sentence describes to rules.
+func parseLimitSentence(rules *QueueRules, sentence string) {
 	number := func(text string) *int64 {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 			return &n
@@ -86,17 +86,18 @@ func readSentence(rules *QueueRules, sentence string) {
 	if found := dropsOldestSentence.FindStringSubmatch(sentence); found != nil {
 		rules.MaxLength = cmp.Or(number(found[1]), rules.MaxLength)
 		rules.MaxBytes = cmp.Or(number(found[2]), rules.MaxBytes)
-	} else if ttl, is := readAge(sentence); is {
+	} else if ttl, ok := parseAgeSentence(sentence); ok {
 		rules.TTL = &ttl
-	} else if limit, is := strings.CutPrefix(sentence, deliverySentence); is && number(limit) != nil {
+	} else if limit, ok := strings.CutPrefix(sentence, deliverySentence); ok && number(limit) != nil {
 		rules.DeliveryLimit = number(limit)
 	} else {
 		rules.Others = append(rules.Others, sentence)
 	}
 }
 
-// readAge parses the TTL in an ageSentence, such as "14 days" or "1h0m0s". It reports false for any other sentence.
-func readAge(sentence string) (_ time.Duration, ok bool) {
+// parseAgeSentence parses the TTL in an ageSentence, such as "14 days" or "1h0m0s". It reports false for any other
+// sentence.
+func parseAgeSentence(sentence string) (_ time.Duration, ok bool) {
 	age, isAgeSentence := strings.CutPrefix(sentence, ageSentence)
 	var days time.Duration
 	if _, err := fmt.Sscanf(age, "%d day", &days); err == nil {

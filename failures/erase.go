@@ -40,11 +40,11 @@ type eraser struct {
 	// inMessage reports whether a message has the value. unreadable says why a part of it could not be checked.
 	inMessage func(*broker.Stored) (found bool, unreadable error)
 
-	// These find the value in the texts of other tables. inRelated is used for the groups and plans of the erased
-	// messages, and elsewhere for all other rows. They differ only in an erasure by field: inRelated then finds a bare
-	// 42, and elsewhere only customer.id=42.
-	inRelated, elsewhere scrub.Matcher
-	related              relatedRows
+	// These find the value in the texts of other tables. The related rows are the groups and plans of the erased
+	// messages. The matchers differ only in an erasure by field: inRelated then finds a bare 42, and inUnrelated only
+	// customer.id=42.
+	inRelated, inUnrelated scrub.Matcher
+	related                relatedRows
 
 	db database
 }
@@ -62,7 +62,7 @@ func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (E
 	}
 	err = s.db.read(ctx, "previewing an erasure", func(t *tx) error {
 		e.findRelated(t)
-		e.notePlans(e.affectedPlans(t))
+		e.setCancelledAndHash(e.affectedPlans(t))
 		return e.scrubTexts(t)
 	})
 	return e.Erasure, err
@@ -111,7 +111,7 @@ func newEraser(db database, field, value string) (*eraser, error) {
 		return nil, errorf(ErrInvalid, "the value to erase must be one line of 1 to %d bytes", maxName)
 	}
 	anywhere := scrub.NewMatcher("", value)
-	e := &eraser{inMessage: valueMatcher{anywhere}.inMessage, inRelated: anywhere, elsewhere: anywhere, db: db}
+	e := &eraser{inMessage: valueMatcher{anywhere}.inMessage, inRelated: anywhere, inUnrelated: anywhere, db: db}
 	e.Remains = []string{
 		"backups, disk snapshots, exports, program logs and sent notifications",
 		"the broker's queues, the outbox, and messages that arrive from now on",
@@ -123,11 +123,11 @@ func newEraser(db database, field, value string) (*eraser, error) {
 		return e, nil
 	}
 	byField := fieldMatcher{field, value}
-	if err := byField.check(); err != nil {
+	if err := byField.checkFieldName(); err != nil {
 		return nil, err
 	}
 	e.inMessage = byField.inMessage
-	e.elsewhere = byField.afterName()
+	e.inUnrelated = byField.afterName()
 	e.Remains = append(e.Remains, "messages that have it outside this field, and texts about other messages")
 	return e, nil
 }
@@ -168,7 +168,7 @@ func (e *eraser) scanBatch(t *tx, scannedTo int64) int64 {
 	t.Each(`SELECT seq, envelope, body FROM {edits} WHERE seq = ANY($1)`, sqlArgs{seqs}, sqlArgs{&seq, &head, &body}, func() {
 		edits[seq] = append(edits[seq], decodeEnvelope(head, body))
 	})
-	batch, _ := loadBatch(t, seqs)
+	batch, _ := loadBatch(t, seqs) // the next call gets those that do not fit
 	for _, m := range batch {
 		inEdit := func(edit *broker.Stored) bool {
 			edit.Message.Broker = m.Message.Broker // selects the schema registry that decodes the body
@@ -198,12 +198,12 @@ func (e *eraser) affectedPlans(t *tx) []*planRecord {
 		if p.Stage.Final() && !p.hasUnsettledItems() {
 			return true
 		}
-		return len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.In(t.EncodeRecord(p))
+		return len(p.itemsAt(t, e.Messages)) == 0 && !e.inUnrelated.In(t.EncodeRecord(p))
 	})
 }
 
-// notePlans sets Cancelled, and then Hash, which covers it.
-func (e *eraser) notePlans(plans []*planRecord) {
+// setCancelledAndHash sets Cancelled, and then Hash, which covers it.
+func (e *eraser) setCancelledAndHash(plans []*planRecord) {
 	e.Cancelled = nil
 	for _, p := range plans {
 		e.Cancelled = append(e.Cancelled, p.ID)
@@ -216,12 +216,12 @@ func (e *eraser) notePlans(plans []*planRecord) {
 func (e *eraser) erase(t *tx, hash string, by Act) error {
 	e.findRelated(t)
 	plans := e.affectedPlans(t)
-	e.notePlans(plans)
+	e.setCancelledAndHash(plans)
 	if hash != "" && hash != e.Hash {
 		return errorf(ErrConflict, "nothing was erased: the messages or plans have changed since the preview, so check a new one")
 	}
 	hasUngrouped := len(e.Messages) > 0 && e.Messages[len(e.Messages)-1] > t.Counters[counterGrouped]
-	if hasUngrouped || t.rereading() {
+	if hasUngrouped || t.rereading() { // rereading: a server is parsing the stored messages again
 		return errorf(ErrConflict, "holdfast serve has yet to index some messages: erase when it has")
 	}
 	for _, p := range plans {
@@ -234,6 +234,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	// No plan may go on waiting for the outcome of a deleted message.
 	markNoNews(t, slices.DeleteFunc(loadStates(t, e.Messages), func(m messageState) bool { return !oneOf(m.state, Sent, Retrying) }))
 
+	// Groups quote the errors of their messages. Find those words while the messages exist, to remove them at the end.
 	const erased = true
 	quotes := readQuotes(t, e.Messages, erased)
 	states := loadStates(t, e.Messages)
@@ -244,7 +245,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	for _, table := range []string{"{messages}", "{facts}", "{states}", "{edits}"} {
 		t.Exec(`DELETE FROM `+table+` WHERE seq = ANY($1)`, e.Messages)
 	}
-	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
+	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages)) // the index is on -seq
 	change.apply(t)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(states)))
 	by.audit(t, Event{Action: "erased", Count: int64(len(states))})
@@ -257,14 +258,14 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 // cleanIndex takes the words of deleted messages out of the search index. It rewrites each [indexSegment] that has lost
 // a message. That includes those which retention has removed, or an earlier erasure that was interrupted.
 func (e *eraser) cleanIndex(ctx context.Context) (err error) {
-	for more := true; more && err == nil; {
-		more = false
-		err = rewriteSegments(ctx, e.db, func(t *tx) (segments []indexSegment, gone func(int64) bool) {
+	for foundSegment := true; foundSegment && err == nil; {
+		foundSegment = false
+		err = rewriteSegments(ctx, e.db, func(t *tx) (segments []indexSegment, isRemoved func(int64) bool) {
 			for _, segment := range loadSegments(t) {
 				remaining := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, segment.first, segment.last)
 				if n := int64(len(remaining)); n < segment.messages {
 					segment.messages = n
-					more = true
+					foundSegment = true
 					return []indexSegment{segment}, func(seq int64) bool { return !containsSorted(remaining, seq) }
 				}
 			}

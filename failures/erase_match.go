@@ -20,7 +20,7 @@ import (
 // written as body.PATH or header.NAME.
 type fieldMatcher struct{ field, value string }
 
-func (f fieldMatcher) check() error {
+func (f fieldMatcher) checkFieldName() error {
 	if !strings.Contains(f.field, ".") || columns.Check(f.field) != nil || f.field != sanitize(f.field, maxLine) {
 		return errorf(ErrInvalid, "name the field as body.PATH or header.NAME, such as body.customer.id")
 	}
@@ -87,6 +87,7 @@ func (e *eraser) findRelated(t *tx) {
 	var id, root string
 	t.Each(`SELECT DISTINCT g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
 		sqlArgs{e.Messages}, sqlArgs{&id, &root}, func() { e.related.groups = append(e.related.groups, id, root) })
+	// The index of items is on -seq.
 	e.related.plans = queryColumn[int64](t, `SELECT DISTINCT plan_id FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
 }
 

@@ -14,8 +14,10 @@ import (
 // Errors, notes and filters may quote a value that is to be erased (see erase.go). This file scrubs the tables that
 // keep such texts: it replaces the value by ***.
 
-// recordScrubber returns a function that scrubs a column with the JSON of a T. It decodes the record, so that keys,
-// numbers, and the fields with ids and names of queues stay intact. A text that is no such JSON is scrubbed as it is.
+// recordScrubber returns a function that scrubs a column with the JSON of a T. It decodes the record and scrubs its
+// strings, including the keys of maps, so that numbers and the JSON's structure stay intact. Struct fields named ID,
+// Root, Queue or Broker are kept, and so are named string types other than [Filter]. A text that is no such JSON is
+// scrubbed as it is.
 func recordScrubber[T any](t *tx, matcher scrub.Matcher) func(string) string {
 	records := scrub.Records{Matcher: matcher, KeepFields: []string{"ID", "Root", "Queue", "Broker"}, TextType: reflect.TypeFor[Filter]()}
 	return func(text string) string {
@@ -44,15 +46,16 @@ type tableRows struct {
 func (e *eraser) scrubTexts(t *tx) error {
 	// These tables are scrubbed twice, with a matcher each: the rows that are related to the erased messages, and the
 	// other rows. The key of the map is the SQL test that selects them.
-	for isRelated, matcher := range map[string]scrub.Matcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.elsewhere} {
+	for sqlTest, matcher := range map[string]scrub.Matcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.inUnrelated} {
 		rows := func(table, related string, args ...any) tableRows {
-			return tableRows{table, "(" + related + ") " + isRelated, args}
+			return tableRows{table, "(" + related + ") " + sqlTest, args}
 		}
 		e.scrubColumn(t, rows("{groups}", "id = ANY($1)", e.related.groups), "record", recordScrubber[groupRecord](t, matcher))
 		notes := rows("{settings}", "name = ANY($1)", notesKeys(e.related.groups))
 		notes.where += " AND " + failuredb.ScrubWithGroup.Condition()
 		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, matcher))
 		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, matcher))
+		// A backup has the fields of a plan that an older server would drop.
 		backups := rows("{settings}", "name = ANY($1)", planBackupKeys(e.related.plans))
 		backups.where += " AND " + failuredb.ScrubWithPlan.Condition()
 		e.scrubColumn(t, backups, "value", recordScrubber[planBackup](t, matcher))
@@ -64,10 +67,10 @@ func (e *eraser) scrubTexts(t *tx) error {
 	// In the other tables, no row counts as related.
 	all := func(table string) tableRows { return tableRows{table: table, where: "TRUE"} }
 	settings := tableRows{table: "{settings}", where: failuredb.ScrubTexts.Condition()}
-	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.elsewhere))
-	e.scrubColumn(t, all("{memos}"), "value", recordScrubber[any](t, e.elsewhere))
-	e.scrubColumn(t, all("{items}"), "note", e.elsewhere.Scrub)
-	e.scrubColumn(t, all("{places}"), "trouble", e.elsewhere.Scrub)
+	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.inUnrelated))
+	e.scrubColumn(t, all("{memos}"), "value", recordScrubber[any](t, e.inUnrelated))
+	e.scrubColumn(t, all("{items}"), "note", e.inUnrelated.Scrub)
+	e.scrubColumn(t, all("{places}"), "trouble", e.inUnrelated.Scrub)
 	return nil
 }
 

@@ -32,8 +32,8 @@ type parsedFilter struct {
 }
 
 const (
-	maxTerms = filter.MaxWords
-	maxNames = 1000 // the most conditions in a filter, not counting those on the state and the number
+	maxTerms      = filter.MaxWords
+	maxConditions = 1000 // the most conditions in a filter, not counting those on the state and the number
 )
 
 func (f Filter) parse(now time.Time) (*parsedFilter, error) {
@@ -42,7 +42,7 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
 	q := &parsedFilter{root: root, terms: map[searchindex.Term]int{}, below: math.MaxInt64, states: []State{Waiting}}
-	nameCount := 0
+	conditionCount := 0
 	for c := range root.Conditions() {
 		switch {
 		case c.Is("state") && c.Value != "all" && !oneOf(State(c.Value), States()...):
@@ -51,13 +51,13 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 			q.states = States() // narrowed below
 		case c.Is("queue", "place", "broker"):
 			c.Value = sanitize(c.Value, maxLine) // the stored names were sanitized too
-			nameCount++
+			conditionCount++
 		case !c.Is("number", "upto", "after"):
-			nameCount++
+			conditionCount++
 		}
 	}
-	if nameCount > maxNames {
-		return nil, errorf(ErrInvalid, "a filter names at most %d groups, queues and other values", maxNames)
+	if conditionCount > maxConditions {
+		return nil, errorf(ErrInvalid, "a filter names at most %d groups, queues and other values", maxConditions)
 	}
 	q.states = slices.DeleteFunc(q.states, func(s State) bool {
 		return !q.allows(func(c *filter.Node) bool { return c.Matches("all", string(s)) }, "state")
@@ -88,8 +88,8 @@ func (q *parsedFilter) addParts() error {
 	}
 	// A part such as "a OR b" needs the message itself, but may still narrow down which messages are read.
 	for _, part := range q.scanned {
-		if q.alternatives == nil && part.Kind != filter.Words {
-			q.alternatives = indexCover(part)
+		if q.alternatives == nil && part.Kind != filter.Words { // the words of a phrase are in terms already
+			q.alternatives = indexAlternatives(part)
 		}
 		if len(q.numbers) == 0 {
 			for _, value := range part.Values("number") {

@@ -71,10 +71,10 @@ type Group struct {
 	SplitBy string `json:"split_by,omitempty"`
 	PartBy  string `json:"part_by,omitempty"`
 
-	splitAt   time.Time // when a split moved messages into this group
-	emptiedAt time.Time // the last failure up to which all its messages were dealt with: see [emptiedGroup]
-	madeAt    time.Time // when the store made its first [bin]
-	titleOf   string    // the id of the group that gave the title: see [Group.recordVisibleToTeam]
+	splitAt      time.Time // when a split moved messages into this group
+	emptiedAt    time.Time // the last failure up to which all its messages were dealt with: see [emptiedGroup]
+	madeAt       time.Time // when the store made its first [bin]
+	titleGroupID string    // the id of the group that gave the title: see [Group.recordVisibleToTeam]
 
 	visibleBins []int64 // its bins in the queues that the caller may see
 
@@ -126,8 +126,8 @@ type Blank struct {
 }
 
 const (
-	maxValues = 20 // the most values that a Blank counts, and the most parts of a split by a field
-	maxBlanks = 8  // how many # of a title have their values counted
+	maxBlankValues = 20 // the most values that a Blank counts, and the most parts of a split by a field
+	maxBlanks      = 8  // how many # of a title have their values counted
 )
 
 func (b Blank) hasOneValue() bool { return len(b.Values) == 1 && !b.Many }
@@ -135,7 +135,7 @@ func (b Blank) hasOneValue() bool { return len(b.Values) == 1 && !b.Many }
 // countValue counts a value by the method of Misra and Gries, which keeps the frequent ones: if there is no room for a
 // new value, all counts go down by one instead.
 func (b *Blank) countValue(value string) {
-	if b.Values[value] > 0 || len(b.Values) < maxValues {
+	if b.Values[value] > 0 || len(b.Values) < maxBlankValues {
 		b.Values[value]++
 		return
 	}

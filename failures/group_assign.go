@@ -36,7 +36,7 @@ type messageGrouper struct {
 	limiters        map[Source]*groupLimiter       // only for queues that are above maxNewGroups
 	brokers         map[int64]string               // the broker's name, by the id of a drained queue
 	patterns        map[string]fingerprint.Pattern // by title, what joins it to similar ones: see group_join.go
-	hide            *redact.Rules                  // the policy's; nil until a split by a field needs them
+	hideRules       *redact.Rules                  // the policy's; nil until a split by a field needs them
 	dirtyBins       map[*bin]bool                  // those that have gained a message
 	hours, minutes  map[histogramKey]int64         // the changes to the counts of failures
 }
@@ -96,7 +96,9 @@ func (mg *messageGrouper) sourceOf(m *parsedMessage) Source {
 func (mg *messageGrouper) groupFor(m *parsedMessage, source Source) *groupRecord {
 	existing := mg.group(m.entry.Group)
 	if existing != nil {
-		if old := mg.unjoinedOldGroup(m, existing); old.record != nil {
+		// The present rules may give one id to errors that had several groups, and those groups must keep their
+		// failures.
+		if old := mg.oldGroupToUseInstead(m, existing); old.record != nil {
 			return mg.partFor(old.record, old.reading, source)
 		}
 		return mg.partFor(existing, m.group, source)
@@ -109,14 +111,14 @@ func (mg *messageGrouper) groupFor(m *parsedMessage, source Source) *groupRecord
 	parent := old.record
 	switch {
 	case parent == nil:
-		parent = mg.oldPattern(m)
+		parent = mg.oldPatternGroup(m)
 	case parent.hasSplitThatJoiningSkips():
 		return mg.partFor(parent, old.reading, source)
 	default:
-		g.Former = parent.ID
+		g.Former = parent.ID // g is the successor of that old group
 	}
 	if parent == nil { // older rules have nothing for it, so it may join groups with similar titles
-		parent = mg.parentFor(m)
+		parent = mg.similarTitlesGroup(m)
 		g.Joinable = !m.group.Exact
 	}
 	return mg.create(g, parent, source)
@@ -165,7 +167,7 @@ func (mg *messageGrouper) create(g, parent *groupRecord, source Source) *groupRe
 		}
 	}
 	g.Root = g.ID
-	g.Rules = currentRules
+	g.Rules = currentRulesVersion
 	if parent != nil {
 		g.Root = parent.Root
 	}
@@ -176,7 +178,7 @@ func (mg *messageGrouper) create(g, parent *groupRecord, source Source) *groupRe
 // admitNewGroup counts a new group of a queue, and reports whether it may be made.
 func (mg *messageGrouper) admitNewGroup(source Source, title string) bool {
 	if _, asked := mg.recentBinCounts[source]; !asked {
-		mg.recentBinCounts[source] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, source.Queue, microsOf(mg.t.Now.Add(-time.Hour)), source.Broker)
+		mg.recentBinCounts[source] = queryValue[int](mg.t, `SELECT count(*) `+sqlFromRecentBins, source.Queue, microsOf(mg.t.Now.Add(-time.Hour)), source.Broker)
 	}
 	mg.recentBinCounts[source]++
 	if mg.recentBinCounts[source] <= maxNewGroups {
@@ -206,6 +208,7 @@ func (mg *messageGrouper) add(b *bin, m *parsedMessage) {
 		mg.groups[b.group].Undated = true
 	}
 	g := mg.groups[b.group]
+	// The title of a Mixed group, such as the overflow group, has no # that match the values of this error.
 	titleIsOfThisError := !g.Mixed && g.ID == m.group.ID
 	if titleIsOfThisError {
 		g.countValues(m.group.Values)

@@ -23,7 +23,7 @@ func (b *bin) scanTargets() sqlArgs {
 	return sqlArgs{&b.id, &b.group, &b.queueID, &b.queue, &b.reason, (*micros)(&b.firstAt), (*micros)(&b.lastAt), &b.firstRelease, &b.lastRelease}
 }
 
-// namedBin is a [bin], with the names that other tables have for it.
+// namedBin is a [bin] together with its root group, and the names of its broker and its drained queue.
 type namedBin struct {
 	bin
 

@@ -157,7 +157,7 @@ func (gs Groups) Part(ctx context.Context, id string, by Act) error {
 		}
 		from := g.Root
 		g.Root = g.ID
-		g.Earlier = nil
+		g.Earlier = nil // it also leaves the groups to which it was joined before that one
 		return "from " + from, nil
 	})
 }
@@ -174,7 +174,7 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 		case g.Split == 0 && g.Blanks[blank-1].Values[redact.Mask] > 0:
 			return "", errorf(ErrConflict, "this # stands for hidden values: split the group at another one, or by a field")
 		case g.Blanks[blank-1].Many:
-			return "", errorf(ErrConflict, "this # stands for more than %d values, which are probably ids: search for one of them instead", maxValues)
+			return "", errorf(ErrConflict, "this # stands for more than %d values, which are probably ids: search for one of them instead", maxBlankValues)
 		}
 		id = g.ID // the caller may have given only its start
 		g.Split = blank
@@ -201,6 +201,7 @@ func (gs Groups) regroup(ctx context.Context, id string) error {
 					part.SplitAt = t.Now
 					part.save(t)
 				}
+				// The titles of the parts quote values of the errors, which the policy may hide.
 				const isReread = false
 				maskGroups(t, parsed, isReread)
 				return nil

@@ -13,14 +13,14 @@ func countWaitingGroups(t *tx) (list GroupList) {
 		JOIN {groups} g ON g.id = b.group_id WHERE t.state = 'waiting' AND t.n > 0`
 	var args sqlArgs
 	if t.scope != nil {
-		var own []string // PLACE:QUEUE for each pair of a drained queue and a source queue that the caller may see
+		var visiblePairs []string // PLACE:QUEUE for each pair of a drained queue and a source queue that the caller may see
 		for _, s := range t.knownSources() {
 			if t.scope.has(s.Source) {
-				own = append(own, fmt.Sprint(s.place, ":", s.Queue))
+				visiblePairs = append(visiblePairs, fmt.Sprint(s.place, ":", s.Queue))
 			}
 		}
 		query += ` AND (CAST(b.place AS text) || ':' || b.queue) = ANY($1)`
-		args = sqlArgs{own}
+		args = sqlArgs{visiblePairs}
 	}
 	t.Each(query, args, sqlArgs{&list.Total, &list.Messages.N}, func() {})
 	return list
@@ -40,7 +40,7 @@ func countGroups(t *tx, f Filter) (list GroupList, err error) {
 		if byID[b.root] == nil {
 			byID[b.root] = newGroup(b.root)
 		}
-		for _, g := range byID[b.root].withTeamPart(t, b) {
+		for _, g := range byID[b.root].withTeamShare(t, b) {
 			g.addMessages(b, bucket.state, n)
 		}
 		list.Messages.N += n
@@ -62,9 +62,9 @@ func (g *Group) addMessages(b *namedBin, state State, n int64) {
 	g.Spans[b.source()] = g.Spans[b.source()].extendedBy(&b.bin)
 }
 
-// withTeamPart returns the groups in which a [bin] counts. That is g, and in a store with teams also the share of g
+// withTeamShare returns the groups in which a [bin] counts. That is g, and in a store with teams also the share of g
 // that belongs to the team of the bin's queue.
-func (g *Group) withTeamPart(t *tx, b *namedBin) []*Group {
+func (g *Group) withTeamShare(t *tx, b *namedBin) []*Group {
 	if !t.hasTeams() {
 		return []*Group{g}
 	}

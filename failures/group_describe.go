@@ -27,7 +27,7 @@ func describeGroups(t *tx, groups []Group) {
 	for _, b := range binsOfGroups(t, ids...) {
 		binsByID[b.root] = append(binsByID[b.root], b)
 		if t.scope.has(b.source()) {
-			byBin[b.id] = byID[b.root].withTeamPart(t, b)
+			byBin[b.id] = byID[b.root].withTeamShare(t, b)
 		}
 		for _, g := range byBin[b.id] {
 			g.addBin(b)
@@ -46,7 +46,7 @@ func describeGroups(t *tx, groups []Group) {
 	for id, record := range records {
 		g := byID[id]
 		g.describe(t, record, binsByID[id])
-		g.setEmptied(record)
+		g.setEmptiedAt(record)
 		if t.hasTeams() {
 			g.describeTeams(t, notes[failuredb.PrefixNotes+id].withNotesBeforeTeams(t, record, binsByID[id]))
 		} else {
@@ -84,13 +84,13 @@ func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
 		record = g.recordVisibleToTeam(t, record, bins)
 	}
 	g.Title = record.shownTitle()
-	g.titleOf = record.ID
+	g.titleGroupID = record.ID
 	g.Split = record.Split
 	g.Headline = g.headline()
 	g.Hint = fingerprint.StockPageHint(record.unsplitTitle())
 	g.PartBy = record.PartBy
 	g.splitAt = record.SplitAt
-	if record.hasSeparateParts(t) {
+	if record.hasSeparateParts(t) { // it was split by a field, and not all parts were joined to it again
 		g.SplitBy = record.ByField.Field
 	}
 }
@@ -103,12 +103,12 @@ func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) 
 	if len(g.Joined) == 0 || slices.ContainsFunc(bins, isVisibleBinOfRoot) {
 		return root
 	}
-	id := slices.Min(g.Joined)
-	own := groupsByID(t, []string{id})[id]
-	if own == nil || slices.Contains(fingerprint.Patterns(own.Title), fingerprint.Pattern(root.Title)) {
+	id := slices.Min(g.Joined) // Joined has only visible groups; the lowest id makes the choice repeatable
+	visible := groupsByID(t, []string{id})[id]
+	if visible == nil || slices.Contains(fingerprint.Patterns(visible.Title), fingerprint.Pattern(root.Title)) {
 		return root
 	}
-	return own
+	return visible
 }
 
 // setFlags sets New, Muted, Back and Growing. The group must already have its notes.
@@ -116,7 +116,7 @@ func (g *Group) setFlags(now time.Time) {
 	g.New = now.Sub(g.FirstAt) < day
 	g.Muted = now.Before(g.MutedUntil)
 	failedSinceCleared := !g.clearedAt().IsZero() && g.LastAt.After(g.clearedAt())
-	g.Back = g.refilled() || failedSinceCleared
+	g.Back = g.waitsAgainAfterEmptied() || failedSinceCleared
 
 	const minGrowing = 10
 	lastTwoHours := g.Hours[hoursShown-2] + g.Hours[hoursShown-1]

@@ -18,9 +18,9 @@ import (
 // groupQuote is what groups may quote of one message.
 type groupQuote struct {
 	group, root string            // the group that has the message, and the one under which that is listed
-	own         fingerprint.Group // the group that has counted its error's values; differs from group after a split
+	countedIn   fingerprint.Group // the group that has counted its error's values; differs from group after a split
 	words       redact.Words      // the words of its error that must not stay
-	erased      bool              // the values of its error must also be taken out of own's counts
+	erased      bool              // the values of its error must also be taken out of the counts of countedIn
 }
 
 // readQuotes finds the hidden words in the errors of messages. If the messages are being erased, every word of their
@@ -36,13 +36,13 @@ func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 		for _, m := range parseMessages(loadMessages(t, one)) {
 			quote := bySeq[m.seq]
 			lowerError := strings.ToLower(m.errorText)
-			quote.words = masked.Of(rules, m.Stored).Quoted(m.errorText)
+			quote.words = masked.Of(rules, m.Stored).Quoted(m.errorText) // the hidden words that the error quotes
 			if erased {
 				addValueWords(rules, quote.words, content.Decode(m.Message))
 			}
 			maps.DeleteFunc(quote.words, func(word string, _ bool) bool { return !strings.Contains(lowerError, word) })
-			for _, own := range m.countedGroups(quote.group) {
-				quote.own = own
+			for _, counted := range m.countedGroups(quote.group) {
+				quote.countedIn = counted
 				quotes = append(quotes, quote)
 			}
 		}
@@ -52,7 +52,7 @@ func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 
 // addValueWords adds the words of all values in a body, or of its text if it has no fields.
 func addValueWords(rules redact.Rules, to redact.Words, body content.Body) {
-	tree, _ := body.Tree()
+	tree, _ := body.Tree() // nil if the body cannot be parsed
 	if tree == nil {
 		rules.AddWords(to, string(body.Text))
 	}
@@ -67,7 +67,7 @@ func addValueWords(rules redact.Rules, to redact.Words, body content.Body) {
 func forgetQuotes(t *tx, quotes []groupQuote) {
 	var ids []string
 	for _, quote := range quotes {
-		ids = append(ids, quote.group, quote.root, quote.own.ID)
+		ids = append(ids, quote.group, quote.root, quote.countedIn.ID)
 	}
 	groups := groupsByID(t, ids)
 	hasMessages := map[string]bool{}
@@ -82,10 +82,10 @@ func forgetQuotes(t *tx, quotes []groupQuote) {
 		}
 	})
 	for _, quote := range quotes {
-		if g := groups[quote.own.ID]; g != nil && quote.erased {
-			g.uncountValues(quote.own.Values)
+		if g := groups[quote.countedIn.ID]; g != nil && quote.erased {
+			g.uncountValues(quote.countedIn.Values)
 		}
-		for _, id := range []string{quote.group, quote.root, quote.own.ID} {
+		for _, id := range []string{quote.group, quote.root, quote.countedIn.ID} {
 			if g := groups[id]; g != nil && !hasMessages[id] && !hasMessages[quote.group] {
 				g.mask(quote.words)
 			}
@@ -110,12 +110,13 @@ func (g *groupRecord) uncountValues(values []fingerprint.Value) {
 
 // mask takes words out of the stored title for good, and drops the counted values that have one of them.
 func (g *groupRecord) mask(words redact.Words) {
+	// In a part of a split by a field, the title starts with labels that name the field's value. They stay.
 	labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(g.shownTitle())
 	title := labels + words.Mask(text)
 	g.Masked = g.Masked || title != g.Title
 	g.Title = title
 	g.WholeTitle = words.Mask(g.WholeTitle)
-	g.Shown = maskedTitle{}
+	g.Shown = maskedTitle{} // Title is now based on the shown title, so no separate masked version is needed
 	for _, b := range g.Blanks {
 		maps.DeleteFunc(b.Values, func(value string, _ int64) bool { return words.Mask(value) != value })
 	}

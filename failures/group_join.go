@@ -14,11 +14,12 @@ import (
 // maxCompared is how many of the latest groups a new title is compared with.
 const maxCompared = 500
 
-// findPatterns compares the titles that are new in a batch with each other and with recent ones, and fills mg.patterns.
-// It joins the stored groups that fit a pattern at once. The new ones follow in [messageGrouper.parentFor].
+// joinSimilarTitles compares the titles that are new in a batch with each other and with recent ones, and fills
+// mg.patterns. It joins the stored groups that fit a pattern at once. The new ones follow in
+// [messageGrouper.similarTitlesGroup].
 //
 // It compares the titles of each team apart, so that no team's failures rearrange the groups of another.
-func (mg *messageGrouper) findPatterns(parsed []*parsedMessage) {
+func (mg *messageGrouper) joinSimilarTitles(parsed []*parsedMessage) {
 	newTitlesByTeam := map[string][]string{}
 	for _, m := range parsed {
 		if mg.groups[m.entry.Group] == nil && !m.group.Exact {
@@ -28,12 +29,13 @@ func (mg *messageGrouper) findPatterns(parsed []*parsedMessage) {
 	}
 	mg.patterns = map[string]fingerprint.Pattern{}
 	for _, team := range slices.Sorted(maps.Keys(newTitlesByTeam)) {
-		mg.findPatternsOf(team, newTitlesByTeam[team])
+		mg.joinSimilarTitlesOf(team, newTitlesByTeam[team])
 	}
 }
 
-func (mg *messageGrouper) findPatternsOf(team string, titles []string) {
+func (mg *messageGrouper) joinSimilarTitlesOf(team string, titles []string) {
 	stored := queryRecords[groupRecord](mg.t, `SELECT record FROM {groups} WHERE id IN (SELECT group_id FROM {bins} ORDER BY id DESC LIMIT $1)`, maxCompared)
+	// The title of a Mixed group, such as a pattern, is not that of one error.
 	stored = slices.DeleteFunc(stored, func(g *groupRecord) bool { return !g.Joinable || g.Mixed })
 	stored = onlyOfTeam(mg.t, stored, team)
 	for _, g := range stored {
@@ -57,11 +59,11 @@ func onlyOfTeam(t *tx, groups []*groupRecord, team string) []*groupRecord {
 	for _, g := range groups {
 		roots = append(roots, g.Root)
 	}
-	elsewhere := map[string]bool{}
+	inOtherTeam := map[string]bool{}
 	for _, b := range binsOfGroups(t, roots...) {
-		elsewhere[b.root] = elsewhere[b.root] || t.teamOf(b.source()) != team
+		inOtherTeam[b.root] = inOtherTeam[b.root] || t.teamOf(b.source()) != team
 	}
-	return slices.DeleteFunc(groups, func(g *groupRecord) bool { return elsewhere[g.Root] })
+	return slices.DeleteFunc(groups, func(g *groupRecord) bool { return inOtherTeam[g.Root] })
 }
 
 // joinStored joins g to the group of a pattern, together with all groups that have the same root. If g has another root
@@ -81,7 +83,7 @@ func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
 		member := mg.group(id)
 		member.Root = to
 		if id != from {
-			member.Earlier = append(member.Earlier, from)
+			member.Earlier = append(member.Earlier, from) // so that a filter on the former root still finds it
 		}
 		member.save(mg.t)
 	}
@@ -91,23 +93,23 @@ func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
 func (mg *messageGrouper) patternGroup(p fingerprint.Pattern) *groupRecord {
 	id := p.ID()
 	if mg.group(id) == nil {
-		mg.groups[id] = &groupRecord{ID: id, Root: id, Title: sanitize(string(p), maxLine), Mixed: true, Joinable: true, Rules: currentRules}
+		mg.groups[id] = &groupRecord{ID: id, Root: id, Title: sanitize(string(p), maxLine), Mixed: true, Joinable: true, Rules: currentRulesVersion}
 		mg.groups[id].save(mg.t)
 	}
 	return mg.groups[id]
 }
 
-// parentFor returns the pattern's group to which a message's new group is joined, or nil. It prefers a group that
-// exists.
-func (mg *messageGrouper) parentFor(m *parsedMessage) *groupRecord {
+// similarTitlesGroup returns the pattern's group to which a message's new group is joined, or nil. It prefers a group
+// that exists.
+func (mg *messageGrouper) similarTitlesGroup(m *parsedMessage) *groupRecord {
 	if m.group.Exact { // such as a group that a handler has named
 		return nil
 	}
 	p := mg.patterns[m.group.Title]
-	if known := mg.groups[p.ID()]; p != "" && known != nil {
-		return known
+	if cached := mg.groups[p.ID()]; p != "" && cached != nil {
+		return cached
 	}
-	if known := mg.storedPattern(m.group.Title); known != nil {
+	if known := mg.storedPatternGroup(m.group.Title); known != nil {
 		return known
 	}
 	if p == "" {
@@ -116,8 +118,8 @@ func (mg *messageGrouper) parentFor(m *parsedMessage) *groupRecord {
 	return mg.patternGroup(p)
 }
 
-// storedPattern returns the group of a pattern that the title fits, or nil.
-func (mg *messageGrouper) storedPattern(title string) *groupRecord {
+// storedPatternGroup returns the group of a pattern that the title fits, or nil.
+func (mg *messageGrouper) storedPatternGroup(title string) *groupRecord {
 	var ids []string
 	for _, p := range fingerprint.Patterns(title) {
 		ids = append(ids, p.ID())

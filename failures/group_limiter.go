@@ -29,16 +29,16 @@ type groupLimiter struct {
 	shapeCounts map[string]int // how many have a shape; nil if that must be counted again
 }
 
-// recentBins selects each [bin] of the source queue $1 on the broker $3 that was made after $2. A group gets a bin
-// when it first occurs in a queue.
-const recentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (SELECT id FROM {places} WHERE broker = $3)`
+// sqlFromRecentBins selects each [bin] of the source queue $1 on the broker $3 that was made after $2. A group gets a
+// bin when it first occurs in a queue.
+const sqlFromRecentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (SELECT id FROM {places} WHERE broker = $3)`
 
 // loadGroupLimiter returns a limiter with the queue's titles of the last hour, and those of this transaction that are
 // still unsaved.
 func loadGroupLimiter(t *tx, queue Source, unsaved []string) *groupLimiter {
 	l := &groupLimiter{wordCounts: map[string]int{}}
 	for _, g := range queryRecords[struct{ Title string }](t, `SELECT record FROM {groups}
-		WHERE id IN (SELECT group_id `+recentBins+`) LIMIT $4`, queue.Queue, microsOf(t.Now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
+		WHERE id IN (SELECT group_id `+sqlFromRecentBins+`) LIMIT $4`, queue.Queue, microsOf(t.Now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
 		l.add(titleWords(g.Title))
 	}
 	for _, title := range unsaved {

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	previousRules = currentRules - 1
+	previousRulesVersion = currentRulesVersion - 1
 
 	// firstJoiningRules are those of release be28898d, the first that joined groups by patterns.
-	firstJoiningRules = 1
+	firstJoiningVersion = 1
 )
 
 // oldGroup is a group that older rules have stored for an error. Its record is nil if there is none.
@@ -23,10 +23,10 @@ type oldGroup struct {
 }
 
 // oldGroups yields the stored groups that older rules have made for a message's error, from the newest rules down to
-// oldestRules. It leaves out the message's present group.
-func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestRules int) iter.Seq[oldGroup] {
+// oldestVersion. It leaves out the message's present group.
+func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestVersion int) iter.Seq[oldGroup] {
 	return func(yield func(oldGroup) bool) {
-		for version := previousRules; version >= oldestRules; version-- {
+		for version := previousRulesVersion; version >= oldestVersion; version-- {
 			reading := m.reading.Group(version)
 			record := mg.group(reading.ID)
 			if record == nil || record.Rules > version || reading.ID == m.entry.Group {
@@ -46,30 +46,31 @@ func (mg *messageGrouper) newestOldGroup(m *parsedMessage) oldGroup {
 	return oldGroup{}
 }
 
-// oldPattern returns the pattern's group (see group_join.go) to which older rules would have joined this error, or nil.
-func (mg *messageGrouper) oldPattern(m *parsedMessage) *groupRecord {
-	for version := previousRules; version >= firstJoiningRules; version-- {
+// oldPatternGroup returns the pattern's group (see group_join.go) to which older rules would have joined this error, or
+// nil.
+func (mg *messageGrouper) oldPatternGroup(m *parsedMessage) *groupRecord {
+	for version := previousRulesVersion; version >= firstJoiningVersion; version-- {
 		reading := m.reading.Group(version)
 		if reading.ID == m.entry.Group {
 			continue
 		}
-		if pattern := mg.storedPattern(reading.Title); pattern != nil && pattern.Rules <= version {
+		if pattern := mg.storedPatternGroup(reading.Title); pattern != nil && pattern.Rules <= version {
 			return pattern
 		}
 	}
 	return nil
 }
 
-// unjoinedOldGroup returns the old group that must get the message in place of current, its group by the present rules.
-// The result is zero if there is none. Newer rules may make one group for errors that had several. The new group was
-// joined to only one of those, so the others must go on getting their failures directly.
-func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
+// oldGroupToUseInstead returns the old group that must get the message in place of current, its group by the present
+// rules. The result is zero if there is none. Newer rules may make one group for errors that had several. The new group
+// was joined to only one of those, so the others must go on getting their failures directly.
+func (mg *messageGrouper) oldGroupToUseInstead(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
 	if m.keptInOldGroup || !fingerprint.MayHaveMoved(m.errorText) {
 		return oldGroup{}
 	}
 	successor := current
-	for old := range mg.oldGroups(m, firstJoiningRules) {
-		if !successor.continues(old.record) {
+	for old := range mg.oldGroups(m, firstJoiningVersion) {
+		if !successor.takesOverFrom(old.record) {
 			unjoined = old
 		}
 		successor = old.record
@@ -77,9 +78,9 @@ func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecor
 	return unjoined
 }
 
-// continues reports whether g takes over from old, a group of older rules. People then find the messages of g where
+// takesOverFrom reports whether g takes over from old, a group of older rules. People then find the messages of g where
 // they used to find those of old.
-func (g *groupRecord) continues(old *groupRecord) bool {
+func (g *groupRecord) takesOverFrom(old *groupRecord) bool {
 	listedTogether := old.Root == g.Root && old.Split <= 0
 	return old.ID == g.ID || old.ID == g.Former || listedTogether
 }
@@ -119,7 +120,7 @@ func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
 // the id of the group that has the message. If some version of the rules gives the error that id, only that group is
 // returned. Otherwise, as after a split, the groups of all versions are.
 func (m *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
-	for version := currentRules; version >= 0; version-- {
+	for version := currentRulesVersion; version >= 0; version-- {
 		g := m.reading.Group(version)
 		if g.ID == storedIn {
 			return []fingerprint.Group{g}

@@ -46,7 +46,7 @@ type groupRecord struct {
 	SplitAt    time.Time `json:",omitzero"`
 }
 
-const currentRules = fingerprint.CurrentRules
+const currentRulesVersion = fingerprint.CurrentRules
 
 func (g *groupRecord) unsplitTitle() string { return cmp.Or(g.WholeTitle, g.Title) }
 

@@ -69,8 +69,8 @@ func checkSplittable(rows map[int64]columns.Row, field string) error {
 	switch {
 	case len(values) == 0:
 		return errorf(ErrInvalid, "%s is missing, hidden or unreadable in the group's newest messages", field)
-	case len(values) > maxValues:
-		return errorf(ErrConflict, "%s has more than %d values, which are probably ids: search for one of them instead", field, maxValues)
+	case len(values) > maxBlankValues:
+		return errorf(ErrConflict, "%s has more than %d values, which are probably ids: search for one of them instead", field, maxBlankValues)
 	}
 	return nil
 }
@@ -88,21 +88,21 @@ func (mg *messageGrouper) followFieldSplits(g *groupRecord, m *parsedMessage) *g
 		if whole == nil || whole.ByField == nil || slices.Contains(seen, whole) {
 			return g
 		}
-		if part := mg.fieldPart(whole, m); part != nil {
+		if part := mg.partForFieldValue(whole, m); part != nil {
 			g = part
 		}
 		seen = append(seen, whole)
 	}
 }
 
-// fieldPart returns the part for the value that the message has in the field, and makes it if it is new. It returns nil
-// if the value is missing or hidden, or if there is no room for another part.
-func (mg *messageGrouper) fieldPart(whole *groupRecord, m *parsedMessage) *groupRecord {
-	if mg.hide == nil {
-		mg.hide = new(loadPolicy(mg.t).Hide.rules())
+// partForFieldValue returns the part for the value that the message has in the field, and makes it if it is new. It
+// returns nil if the value is missing or hidden, or if there is no room for another part.
+func (mg *messageGrouper) partForFieldValue(whole *groupRecord, m *parsedMessage) *groupRecord {
+	if mg.hideRules == nil {
+		mg.hideRules = new(loadPolicy(mg.t).Hide.rules())
 	}
 	split := whole.ByField
-	row, _ := m.fieldValues(*mg.hide)
+	row, _ := m.fieldValues(*mg.hideRules)
 	value, found := columns.Value(row, split.Field)
 	if !found || !columns.Visible(value) {
 		return nil
@@ -110,7 +110,7 @@ func (mg *messageGrouper) fieldPart(whole *groupRecord, m *parsedMessage) *group
 	sum := sha256.Sum256([]byte(split.Salt + value))
 	id := hex.EncodeToString(sum[:])[:len(whole.ID)]
 	if !slices.Contains(split.Parts, id) {
-		if len(split.Parts) == maxValues {
+		if len(split.Parts) == maxBlankValues {
 			return nil
 		}
 		split.Parts = append(split.Parts, id)
@@ -120,7 +120,7 @@ func (mg *messageGrouper) fieldPart(whole *groupRecord, m *parsedMessage) *group
 		inheritNotes(mg.t, whole, id)
 		title := fmt.Sprintf("[%s, value %d] %s", split.Field, slices.Index(split.Parts, id)+1, whole.shownTitle())
 		mg.groups[id] = &groupRecord{
-			ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRules,
+			ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRulesVersion,
 			PartBy: split.Field, WholeTitle: whole.unsplitTitle(),
 		}
 	}
@@ -130,7 +130,7 @@ func (mg *messageGrouper) fieldPart(whole *groupRecord, m *parsedMessage) *group
 // ShowValue puts the value into the Headline of a group that [Groups.SplitBy] has made. It reads the group's newest
 // message, so call it only for people who may read bodies.
 func (gs Groups) ShowValue(ctx context.Context, g *Group) error {
-	if !g.hasOneValue() {
+	if !g.hasOneFieldValue() {
 		return nil
 	}
 	newest, err := Messages(gs).List(ctx, Filter("state:all").And("group", g.ID), Paging{Size: 1})
@@ -149,13 +149,13 @@ func (g *Group) Label() string {
 	if g.PartBy != "" {
 		return g.Headline
 	}
-	const withShared = false
-	return g.filledTitle(withShared)
+	const fillRepeated = false
+	return g.filledTitle(fillRepeated)
 }
 
-// hasOneValue reports whether g is a part of a split by a field, and no other group was joined to it. All its messages
-// then agree in that field.
-func (g *Group) hasOneValue() bool { return g.PartBy != "" && len(g.Joined) == 0 }
+// hasOneFieldValue reports whether g is a part of a split by a field, and no other group was joined to it. All its
+// messages then agree in that field.
+func (g *Group) hasOneFieldValue() bool { return g.PartBy != "" && len(g.Joined) == 0 }
 
 // The title of a part begins with one label, such as "[body.type, value 2] ", for each split that has led to it.
 var (

@@ -14,13 +14,13 @@ import (
 
 // headline returns the title for [Group].Headline.
 func (g *Group) headline() string {
-	const withShared = true
-	return g.filledTitle(withShared)
+	const fillRepeated = true
+	return g.filledTitle(fillRepeated)
 }
 
 // filledTitle puts values back into the title, at a # that has had only one value. It does so if that value is part of
-// a type's name. With withShared, it also does so if more than one failure has had the value.
-func (g *Group) filledTitle(withShared bool) string {
+// a type's name. With fillRepeated, it also does so if more than one failure has had the value.
+func (g *Group) filledTitle(fillRepeated bool) string {
 	var values []fingerprint.Value
 	for at := range len(g.Title) {
 		if g.Title[at] == '#' {
@@ -30,17 +30,17 @@ func (g *Group) filledTitle(withShared bool) string {
 	// g.Blanks has the values of each #, in order. They may not line up with the title, as when the error itself has a
 	// #. They also lack the values of groups that were joined to this one.
 	if len(values) != len(g.Blanks) || len(g.Joined) > 0 {
-		return plainTitle(g.Title)
+		return spellOutLiteralError(g.Title)
 	}
 	for i, b := range g.Blanks {
 		for text, n := range b.Values {
-			isShared := withShared && n > 1
-			if b.hasOneValue() && (isShared || namesType(g.Title, values[i])) {
+			isRepeated := fillRepeated && n > 1
+			if b.hasOneValue() && (isRepeated || isPackageOfErrorType(g.Title, values[i])) {
 				values[i].Text = text
 			}
 		}
 	}
-	return plainTitle(fingerprint.Fill(g.Title, values))
+	return spellOutLiteralError(fingerprint.Fill(g.Title, values))
 }
 
 var (
@@ -50,9 +50,9 @@ var (
 	literalPattern = regexp.MustCompile(`: literal_error\b`)
 )
 
-// namesType reports whether a # stands for the package of an error's type, as in sqlite3.IntegrityError. Such a value
-// is no personal data, so anybody may see it.
-func namesType(title string, v fingerprint.Value) bool {
+// isPackageOfErrorType reports whether a # stands for the package of an error's type, as in sqlite3.IntegrityError.
+// Such a value is no personal data, so anybody may see it.
+func isPackageOfErrorType(title string, v fingerprint.Value) bool {
 	return v.At < len(title) && typePattern.MatchString(title[v.At:])
 }
 
@@ -63,8 +63,8 @@ func (g *Group) beginsWithStatus(v fingerprint.Value) bool {
 	return isLeadingStatus && len(g.Blanks) > 0 && g.Blanks[0].hasOneValue()
 }
 
-// plainTitle spells out literal_error, a code of Python's pydantic that does not explain itself.
-func plainTitle(title string) string {
+// spellOutLiteralError spells out literal_error, a code of Python's pydantic that does not explain itself.
+func spellOutLiteralError(title string) string {
 	return literalPattern.ReplaceAllString(title, ": not an allowed value")
 }
 
@@ -76,7 +76,7 @@ func maskTitles(t *tx, groups []Group) {
 		return
 	}
 	hide := loadPolicy(t).Hide
-	if t.mayBeUnmasked() {
+	if t.mayBeUnmasked() { // the stored titles may lack the current masking, until a server has read the messages again
 		for i := range groups {
 			groups[i].maskUntilReread(t, hide)
 		}
@@ -88,12 +88,12 @@ func maskTitles(t *tx, groups []Group) {
 		return
 	}
 	for i := range groups {
-		small := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq = ANY($1) AND weight <= $2 ORDER BY seq DESC LIMIT 1`,
-			newestOfGroup(t, groups[i].titleOf, 1), maxListedBody)
-		if len(small) == 0 && len(groups[i].Joined) > 0 {
-			small = newestOfGroup(t, groups[i].Joined[0], 1)
+		sample := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq = ANY($1) AND weight <= $2 ORDER BY seq DESC LIMIT 1`,
+			newestOfGroup(t, groups[i].titleGroupID, 1), maxListedBody)
+		if len(sample) == 0 && len(groups[i].Joined) > 0 { // a pattern's group has its messages in the joined groups
+			sample = newestOfGroup(t, groups[i].Joined[0], 1)
 		}
-		groups[i].maskTitle(hide.rules(), loadMessages(t, small))
+		groups[i].maskTitle(hide.rules(), loadMessages(t, sample))
 	}
 }
 
@@ -132,8 +132,8 @@ func notifiedTitle(t *tx, id string) string {
 	g := &found[0]
 	rules := loadPolicy(t).Hide.rules()
 	// Sample the group that gave the title, and fill up with one message from each bucket of the joined groups.
-	own := newestOfGroup(t, g.titleOf, sampleSize)
-	seqs := slices.Clone(own)
+	ofTitleGroup := newestOfGroup(t, g.titleGroupID, sampleSize)
+	seqs := slices.Clone(ofTitleGroup)
 	for _, joined := range g.Joined {
 		if len(seqs) < sampleSize {
 			seqs = append(seqs, newestOfGroup(t, joined, 1)...)
@@ -146,17 +146,17 @@ func notifiedTitle(t *tx, id string) string {
 	newest := parseMessages(sample[len(sample)-1:])[0]
 	// If the group that gave the title has no message left, nothing shows which of its words are hidden. Use the title
 	// of a joined group's message then. A title that is just that one with more # in it can stay.
-	if len(own) == 0 && !slices.Contains(fingerprint.Patterns(newest.group.Title), fingerprint.Pattern(g.Title)) {
+	if len(ofTitleGroup) == 0 && !slices.Contains(fingerprint.Patterns(newest.group.Title), fingerprint.Pattern(g.Title)) {
 		g.Title = sanitize(newest.group.Title, maxLine)
 	}
 	if g.Title == newest.group.Title {
-		mayBePersonal := func(v fingerprint.Value) bool { return !namesType(g.Title, v) && !g.beginsWithStatus(v) }
+		mayBePersonal := func(v fingerprint.Value) bool { return !isPackageOfErrorType(g.Title, v) && !g.beginsWithStatus(v) }
 		harmless := slices.DeleteFunc(slices.Clone(newest.group.Values), mayBePersonal)
 		g.Title = fingerprint.Fill(g.Title, harmless)
 	}
-	g.Title = plainTitle(g.Title)
+	g.Title = spellOutLiteralError(g.Title)
 	g.maskTitle(rules, sample)
-	if !g.hasOneValue() {
+	if !g.hasOneFieldValue() {
 		return fingerprint.ShortTitle(g.Title)
 	}
 	row, _ := newest.fieldValues(rules)

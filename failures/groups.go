@@ -42,8 +42,8 @@ func (gs Groups) NewFirst(ctx context.Context, f Filter, limit int) (GroupList, 
 	})
 }
 
-func (g *Group) anySpan(is func(Span) bool) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(g.Spans)), is)
+func (g *Group) anySpan(test func(Span) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(g.Spans)), test)
 }
 
 // maxMutedSkipped is how many muted groups a list passes over to find others.
@@ -52,7 +52,7 @@ const maxMutedSkipped = 1000
 // list counts the matching groups, puts them in order, and describes the first ones. With a limit of 0 it returns only
 // the totals.
 func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Group, time.Time) []Group) (list GroupList, err error) {
-	ctx, unjudged := unchecked.Collect(ctx)
+	ctx, uncheckedMessages := unchecked.Collect(ctx)
 	err = gs.db.read(ctx, "listing groups", func(t *tx) error {
 		if f == "" && limit <= 0 { // one query is enough
 			list = countWaitingGroups(t)
@@ -62,7 +62,7 @@ func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Gro
 		if err != nil {
 			return err
 		}
-		list.Unchecked = triage.Unchecked(unjudged.Count())
+		list.Unchecked = triage.Unchecked(uncheckedMessages.Count())
 		list.Groups = firstWithMutedLast(t, order(list.Groups, t.Now), limit)
 		maskTitles(t, list.Groups)
 		addExamples(t, list.Groups)
@@ -89,9 +89,9 @@ func firstWithMutedLast(t *tx, rest []Group, limit int) []Group {
 }
 
 // partitionGroups divides groups by a test, and keeps their order.
-func partitionGroups(groups []Group, is func(*Group) bool) (yes, no []Group) {
+func partitionGroups(groups []Group, test func(*Group) bool) (yes, no []Group) {
 	for i := range groups {
-		if is(&groups[i]) {
+		if test(&groups[i]) {
 			yes = append(yes, groups[i])
 		} else {
 			no = append(no, groups[i])

@@ -47,7 +47,7 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 	count = HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}, Examples: map[string][]HeldExample{}}
 	for _, answer := range answers {
 		count.Total += int64(len(answer.Messages))
-		if answer.Unreported {
+		if answer.Unreported { // no outcomes would come back, so a gradual start would learn nothing
 			count.WithoutTrial += int64(len(answer.Messages))
 		}
 		// A replay would not take them, but a count must still mention them.

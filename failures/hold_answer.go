@@ -15,18 +15,18 @@ import (
 // offerHoldReads renews this server's offer to read hold queues, with each heartbeat. staying is false in the last
 // heartbeat of a server that stops, which ends the offer.
 func (s *planScheduler) offerHoldReads(t *tx, staying bool) {
-	var names []string
+	var brokerNames []string
 	for name, b := range s.brokers {
 		if _, can := b.unwrapped().(holdDriver); can {
-			names = append(names, name)
+			brokerNames = append(brokerNames, name)
 		}
 	}
-	lasts := heartbeatTimeout
+	ttl := heartbeatTimeout
 	if !staying {
-		lasts = 0
+		ttl = 0
 	}
-	if len(names) > 0 && t.HasHeldItems() {
-		saveMemo(t, memoHoldReader, s.serverName, t.EncodeRecord(names), lasts)
+	if len(brokerNames) > 0 && t.HasHeldItems() { // the tables are new enough for plans with held messages
+		saveMemo(t, memoHoldReader, s.serverName, t.EncodeRecord(brokerNames), ttl)
 		t.SetCounter(counterHoldsReadAt, microsOf(t.Now))
 	}
 }
@@ -57,11 +57,11 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 	if err := json.Unmarshal([]byte(memo.Value), &request); err != nil {
 		return fmt.Errorf("a request for held messages: %w", err)
 	}
-	reading, cancel := context.WithTimeout(ctx, holdReadTimeout)
+	readCtx, cancel := context.WithTimeout(ctx, holdReadTimeout)
 	defer cancel()
 	var answers []holdAnswer
 	for _, in := range request.Sources {
-		answer := s.readHold(reading, request, in)
+		answer := s.readHold(readCtx, request, in)
 		answer.Unreported = !s.newSender().hearsOutcomes(s.brokers[in.Broker])
 		answers = append(answers, answer)
 	}

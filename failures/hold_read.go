@@ -37,7 +37,8 @@ type holdDriver interface {
 // heldSearch applies a filter to messages that the store does not have.
 type heldSearch struct{ *messageSearch }
 
-// newHeldSearch accepts a group that the store does not know, since all its messages may be held.
+// newHeldSearch parses a filter for held messages. It accepts a group that the store does not know, since all its
+// messages may be held. To that end it lists the filter's groups in t.heldGroups while parseSearch runs.
 func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 	before := t.heldGroups
 	defer func() { t.heldGroups = before }()
@@ -54,8 +55,8 @@ func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 }
 
 // judge applies the filter to a held message. b has its group and queues, as the [bin] of a stored message would. The
-// filter may name groups that the store does not know, and named returns those to which the message belongs.
-func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, named []string) {
+// filter may name groups that the store does not know. unstoredGroups lists those to which the message belongs.
+func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, unstoredGroups []string) {
 	visible := s.visiblePart(m, b, rules)
 	isInGroup := func(idPrefix string) bool {
 		return strings.HasPrefix(b.group, idPrefix) || strings.HasPrefix(b.root, idPrefix)
@@ -69,12 +70,12 @@ func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (re
 		case c.Is("after", "number"): // a held message has no number
 			return filter.No
 		case c.Is("group") && len(s.groups[c.Value]) == 0 && isInGroup(c.Value):
-			named = append(named, c.Value)
+			unstoredGroups = append(unstoredGroups, c.Value)
 			return filter.Yes
 		}
 		return visible.Test(c)
 	})
-	return result, named
+	return result, unstoredGroups
 }
 
 // holdRead finds the messages of a replay in one hold.
@@ -119,9 +120,9 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	case errors.Is(err, broker.ErrUnsupported):
 		r.answer.LeftOut = append(r.answer.LeftOut, HeldLeftOut{Broker: in.Broker, Queue: in.Queue, Why: "this broker does not show them"})
 	case err != nil:
-		r.answer.miss(0, "the hold could not be read: "+err.Error())
+		r.answer.leaveOutAsMissed(0, "the hold could not be read: "+err.Error())
 	case found.Unsure:
-		r.answer.miss(0, moves.HoldWasChanging)
+		r.answer.leaveOutAsMissed(0, moves.HoldWasChanging)
 	}
 	return r.answer
 }
@@ -160,6 +161,7 @@ func (r *holdRead) flush(ctx context.Context) {
 	r.batchBytes = 0
 	var chooser heldChooser
 	err := r.db.write(ctx, "grouping held messages", func(t *tx) (err error) {
+		// The policy's sensitive_keys must apply to each spelling of a queue's name.
 		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
 		chooser = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
 		chooser.search, err = newHeldSearch(t, r.request.Filter)
@@ -197,8 +199,8 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 	for i, m := range parsed {
 		b := &namedBin{root: c.groups[i].Root, broker: c.source.Broker, drainedQueue: c.hold}
 		b.binKey = binKey{group: c.groups[i].ID, queue: c.source.Queue, reason: m.reason()}
-		matches, named := c.search.judge(m, b, c.rules)
-		_, refusal := options.Copy(m.Stored)
+		matches, unstoredGroups := c.search.judge(m, b, c.rules)
+		_, refusal := options.Copy(m.Stored) // builds the copy only to see whether a replay would refuse it
 		switch {
 		case matches == filter.No:
 			continue
@@ -213,23 +215,23 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 		case len(c.answer.Messages) == maxHeld:
 			c.leftOut["one plan takes no more from a hold"]++
 		default:
-			c.take(m, b.root, named)
+			c.take(m, b.root, unstoredGroups)
 		}
 	}
 	return nil
 }
 
-// take adds a message to the answer. named is from [heldSearch.judge].
-func (c heldChooser) take(m *parsedMessage, group string, named []string) {
+// take adds a message to the answer. unstoredGroups is from [heldSearch.judge].
+func (c heldChooser) take(m *parsedMessage, group string, unstoredGroups []string) {
 	answer := &c.answer
 	if len(answer.Messages) == 0 {
 		answer.Body = shownBody(c.rules, m.Stored)
 	}
 	if _, known := answer.Titles[group]; !known {
 		failure := masked.Of(c.rules, m.Stored).Failure()
-		answer.Titles[group] = sanitize(fingerprint.Read(failure).Group(currentRules).Title, maxLine)
+		answer.Titles[group] = sanitize(fingerprint.Read(failure).Group(currentRulesVersion).Title, maxLine)
 	}
-	for _, value := range named {
+	for _, value := range unstoredGroups {
 		if !oneOf(value, answer.Named...) {
 			answer.Named = append(answer.Named, value)
 		}

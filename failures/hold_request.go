@@ -73,8 +73,8 @@ func (a *holdAnswer) leaveOut(count int64, why string) {
 	}
 }
 
-// miss records held messages that a replay should take, but cannot. count is 0 if it is not known.
-func (a *holdAnswer) miss(count int64, why string) {
+// leaveOutAsMissed records held messages that a replay should take, but cannot. count is 0 if it is not known.
+func (a *holdAnswer) leaveOutAsMissed(count int64, why string) {
 	missed := a.describeLeftOut(count, why)
 	missed.Missed = true
 	a.LeftOut = append(a.LeftOut, missed)
@@ -113,7 +113,7 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 			answer.leaveOut(count, "a plan does not change or redirect them")
 		case reader == "":
 			if count > 0 {
-				answer.miss(count, survey.whyNoReader)
+				answer.leaveOutAsMissed(count, survey.whyNoReader)
 			}
 		default:
 			byReader[reader] = append(byReader[reader], in)
@@ -128,7 +128,7 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 			return nil, ctx.Err()
 		}
 		if err != nil {
-			answers = survey.unread(sources, err)
+			answers = survey.answersForFailedRead(sources, err)
 		}
 		all = append(all, answers...)
 	}
@@ -146,7 +146,7 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 	key := reader + " " + randomToken()
 	err = db.write(ctx, "asking for held messages", func(t *tx) error {
 		saveMemo(t, memoHoldRequest, key, t.EncodeRecord(request), holdReadTimeout+heartbeatTimeout)
-		t.NextID(counterHoldRequests)
+		t.NextID(counterHoldRequests) // servers poll this counter to notice a request
 		return nil
 	})
 	answered := false
@@ -155,12 +155,12 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 			break
 		}
 		err = db.read(ctx, "waiting for held messages", func(t *tx) error {
-			asked := len(queryMemos(t, memoHoldRequest, `AND name = $3`, key)) > 0
+			isRequestOpen := len(queryMemos(t, memoHoldRequest, `AND name = $3`, key)) > 0
 			for _, m := range queryMemos(t, memoHoldAnswer, `AND name = $3`, key) {
 				answered = true
 				return json.Unmarshal([]byte(m.Value), &answers)
 			}
-			if !asked || len(queryMemos(t, memoHoldReader, `AND name = $3`, reader)) == 0 {
+			if !isRequestOpen || len(queryMemos(t, memoHoldReader, `AND name = $3`, reader)) == 0 {
 				return errNoHoldAnswer
 			}
 			return nil
@@ -176,7 +176,7 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 	return answers, err
 }
 
-// saveMemo stores or replaces a memo, which expires after lasts.
-func saveMemo(t *tx, kind, key, value string, lasts time.Duration) {
-	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, kind, key, microsOf(t.Now.Add(lasts)), value)
+// saveMemo stores or replaces a memo, which expires after ttl.
+func saveMemo(t *tx, kind, key, value string, ttl time.Duration) {
+	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, kind, key, microsOf(t.Now.Add(ttl)), value)
 }

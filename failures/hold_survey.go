@@ -26,6 +26,7 @@ type holdSurvey struct {
 // matching messages.
 func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey, err error) {
 	counts := map[Source]int64{}
+	// If db is the temporary store of a [Mirror], the counts are in the server's database.
 	err = db.lasting().read(ctx, "counting held messages", func(t *tx) error {
 		for in, q := range loadSources(t, t.Now) {
 			// These count all held messages, and those that have failed. Pub/Sub gives only the second number.
@@ -116,11 +117,11 @@ func whyNoHoldReader(t *tx) string {
 	return "only holdfast serve can read them, and none has offered to: check that it runs, can write to the database, and is up to date"
 }
 
-// unread returns the answers for holds that a server has failed to read.
-func (s holdSurvey) unread(sources []Source, why error) (all []holdAnswer) {
+// answersForFailedRead returns the answers for holds that a server has failed to read.
+func (s holdSurvey) answersForFailedRead(sources []Source, why error) (all []holdAnswer) {
 	for _, in := range sources {
 		a := holdAnswer{Source: in}
-		a.miss(s.counts[in], "the hold could not be read: "+why.Error())
+		a.leaveOutAsMissed(s.counts[in], "the hold could not be read: "+why.Error())
 		all = append(all, a)
 	}
 	return all

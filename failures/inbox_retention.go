@@ -21,7 +21,7 @@ import (
 // OldestParked returns a function for inbox.Retention. It is [triage.OldestParked] for source queues whose parked
 // messages are in this store, or will be one day.
 func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
-	onBroker := triage.OldestParked(withoutDrainMarks{b}, queues...)
+	onBroker := triage.OldestParked(withoutDrainer{b}, queues...)
 	return func(ctx context.Context) (time.Time, bool, error) {
 		// Messages move from the broker to the store, so read the broker first. Otherwise both reads could miss one.
 		oldest, found, err := onBroker(ctx)
@@ -32,13 +32,13 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 		if err != nil {
 			return time.Time{}, false, err
 		}
-		if err := s.checkNoneElsewhere(ctx, b, sources); err != nil {
+		if err := s.checkNoParkedElsewhere(ctx, b, sources); err != nil {
 			return time.Time{}, false, err
 		}
 		for field, names := range filterFieldsFor(b, sources) {
 			stored, inStore, err := s.Messages.oldestFailureTime(ctx, field, names...)
 			switch {
-			case err != nil && !errors.Is(err, ErrNoStore):
+			case err != nil && !errors.Is(err, ErrNoStore): // a database without the store's tables has no messages
 				return time.Time{}, false, err
 			case inStore && (!found || stored.Before(oldest)):
 				oldest = stored
@@ -49,16 +49,16 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 	}
 }
 
-// withoutDrainMarks hides a driver's [broker.Drainer]. With that interface, [triage.OldestParked] would see that a
+// withoutDrainer hides a driver's [broker.Drainer]. With that interface, [triage.OldestParked] would see that a
 // failure store empties the queue, and refuse to answer. Here that does not matter, because the store is asked too. The
 // two methods pass on the optional interfaces that triage.OldestParked does need.
-type withoutDrainMarks struct{ triage.Parking }
+type withoutDrainer struct{ triage.Parking }
 
-func (w withoutDrainMarks) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
+func (w withoutDrainer) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
 	return optional.FindParkedQueues(ctx, w.Parking, queue)
 }
 
-func (w withoutDrainMarks) SourceName(ctx context.Context, queue string) (string, error) {
+func (w withoutDrainer) SourceName(ctx context.Context, queue string) (string, error) {
 	return optional.SourceName(ctx, w.Parking, queue)
 }
 
@@ -75,11 +75,11 @@ func filterFieldsFor(b triage.Parking, queues []string) map[string][]string {
 	return fields
 }
 
-// checkNoneElsewhere returns an error if parked messages may be where neither the broker nor this store shows them.
+// checkNoParkedElsewhere returns an error if parked messages may be where neither the broker nor this store shows them.
 // They could be in another store, or unacknowledged at a server that cannot commit them. The sign of that is a parked
 // queue which the broker has flagged as emptied by a failure store, while no server of this store empties it
 // successfully.
-func (s *Store) checkNoneElsewhere(ctx context.Context, b triage.Parking, queues []string) error {
+func (s *Store) checkNoParkedElsewhere(ctx context.Context, b triage.Parking, queues []string) error {
 	status, err := s.Status(ctx)
 	if err != nil && !errors.Is(err, ErrNoStore) {
 		return err

@@ -20,8 +20,8 @@ import (
 // incidentState is the stored list of incidents, as one transaction has loaded and changed it.
 type incidentState struct {
 	incident.List
-	brakes incident.Brakes   // the signs that consumers have paused themselves: see [brakeSigns]
-	stored map[string]string // the JSON of those two as it was loaded, by the name of its setting
+	brakes     incident.Brakes   // the signs that consumers have paused themselves: see [brakeSigns]
+	loadedJSON map[string]string // the JSON of those two as it was loaded, by the name of its setting
 
 	emptied []emptiedGroup           // groups whose messages are now all dealt with; save records that
 	busy    map[incident.Source]bool // whether each queue's consumers have had messages lately; set by observeQueues
@@ -33,18 +33,18 @@ func (s *incidentState) records() map[string]any {
 }
 
 func loadIncidents(t *tx) *incidentState {
-	s := &incidentState{stored: t.SettingTexts(failuredb.SettingIncidents, failuredb.SettingBrakes)}
+	s := &incidentState{loadedJSON: t.SettingTexts(failuredb.SettingIncidents, failuredb.SettingBrakes)}
 	for name, record := range s.records() {
-		s.stored[name] = cmp.Or(s.stored[name], "{}")
-		t.failIfDamaged(name, json.Unmarshal([]byte(s.stored[name]), record))
+		s.loadedJSON[name] = cmp.Or(s.loadedJSON[name], "{}")
+		t.failIfDamaged(name, json.Unmarshal([]byte(s.loadedJSON[name]), record))
 	}
 	return s
 }
 
-// changed returns the names of the records that differ from the stored ones.
-func (s *incidentState) changed(t *tx) (names []string) {
+// changedRecords returns the names of the records that differ from the stored ones.
+func (s *incidentState) changedRecords(t *tx) (names []string) {
 	for name, record := range s.records() {
-		if t.EncodeRecord(record) != s.stored[name] {
+		if t.EncodeRecord(record) != s.loadedJSON[name] {
 			names = append(names, name)
 		}
 	}
@@ -52,7 +52,7 @@ func (s *incidentState) changed(t *tx) (names []string) {
 }
 
 func (s *incidentState) save(t *tx) {
-	for _, name := range s.changed(t) {
+	for _, name := range s.changedRecords(t) {
 		t.SaveSetting(name, s.records()[name])
 	}
 	for _, g := range s.emptied {
@@ -73,7 +73,7 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 			}
 			state = loadIncidents(t)
 			err := change(t, state)
-			changed = state.changed(t)
+			changed = state.changedRecords(t)
 			return err
 		})
 		if err != nil || len(changed) == 0 {
@@ -82,7 +82,7 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 		outdated := false
 		err = db.write(ctx, "recording incidents", func(t *tx) error {
 			current := t.SettingTexts(changed...)
-			outdated = slices.ContainsFunc(changed, func(name string) bool { return cmp.Or(current[name], "{}") != state.stored[name] })
+			outdated = slices.ContainsFunc(changed, func(name string) bool { return cmp.Or(current[name], "{}") != state.loadedJSON[name] })
 			if !outdated {
 				state.save(t)
 			}
@@ -104,8 +104,8 @@ func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourc
 	for _, v := range verdicts {
 		s.busy[v.Source] = v.Busy
 	}
-	s.Combine(s.busy, now)
-	s.brakes.Forget(&s.List, judged, now)
+	s.Combine(s.busy, now)                // decides which incidents are announced as part of another
+	s.brakes.Forget(&s.List, judged, now) // of queues that are well, so that their next stall is not taken for the brake
 	return statuses, judged
 }
 
@@ -133,7 +133,7 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 		case incident.Restored:
 			key = n.Kind
 		case incident.PlanStopped:
-			key = n.Link
+			key = n.Link // the plan's page, which is the same for each of its stops
 		}
 		found.Sources = incidentSources(n.sources(t))
 		raised[key] = true
@@ -196,8 +196,8 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 		}
 		isOngoingProblem := e.ClearSince.IsZero() && !e.IsReport()
 		if t.scope.hasIncident(&e.Incident) && isOngoingProblem {
-			e.NotDue = e.Pending
-			e.IsEvidence = e.PartOf != "" && !e.OfConsumer()
+			e.NotDue = e.Pending                             // not announced yet
+			e.IsEvidence = e.PartOf != "" && !e.OfConsumer() // it belongs to another incident
 			e.Unchecked = e.OfQueue() && !judged[e.Key]
 			if e.Since.Equal(t.Now) { // this very call has raised it, so the problem may be much older
 				e.Since = time.Time{}

@@ -13,9 +13,9 @@ import (
 // group, or when the group is emptied: none of its messages waits for a person or for the outcome of a replay. In a
 // store with teams, each team's share of a group has its own incident. Start at [incidentState.observeGroups].
 
-// unfinished selects the messages that keep the incident of a group open. A replayed copy that is on its way may still
-// fail.
-const unfinished Filter = "state:waiting " + awaitingOutcome
+// unfinishedMessages selects the messages that keep the incident of a group open. A replayed copy that is on its way
+// may still fail.
+const unfinishedMessages Filter = "state:waiting " + awaitingOutcome
 
 // emptiedGroup records that a team has dealt with all failures of a group up to a time. The group is back with a later
 // failure, or when any of its messages waits again.
@@ -43,14 +43,16 @@ func (g *Group) clearedAt() time.Time {
 	return slices.MaxFunc([]time.Time{g.ResolvedAt, g.emptiedAt}, time.Time.Compare)
 }
 
-// refilled reports whether messages wait in a group that was emptied, and not resolved since. They may be old, as after
-// an undone discard.
-func (g *Group) refilled() bool { return g.emptiedAt.After(g.ResolvedAt) && g.States[Waiting] > 0 }
+// waitsAgainAfterEmptied reports whether messages wait in a group that was emptied, and not resolved since. They may be
+// old, as after an undone discard.
+func (g *Group) waitsAgainAfterEmptied() bool {
+	return g.emptiedAt.After(g.ResolvedAt) && g.States[Waiting] > 0
+}
 
-func (g *Group) setEmptied(record *groupRecord) {
+func (g *Group) setEmptiedAt(record *groupRecord) {
 	g.emptiedAt = record.EmptiedAt[""]
-	for team, part := range g.byTeam {
-		part.emptiedAt = record.EmptiedAt[team]
+	for team, share := range g.byTeam {
+		share.emptiedAt = record.EmptiedAt[team]
 	}
 }
 
@@ -61,7 +63,7 @@ func (g *Group) failedLately(now time.Time) bool {
 // incidentKind returns the kind of incident that the group is now, or "" if there is nothing to announce.
 func (g *Group) incidentKind(now time.Time) string {
 	switch {
-	case g.refilled():
+	case g.waitsAgainAfterEmptied():
 		return incident.Back
 	case !g.failedLately(now), g.LastAt.Before(g.splitAt): // whoever has split a group knows the failures until then
 		return ""
@@ -88,9 +90,9 @@ func (g *Group) wasEmptiedUnnoticed() bool {
 	return !g.New && g.clearedAt().IsZero() && g.Count <= failuresInLastDay
 }
 
-// incidentEvent returns the id of the event that announces this kind of incident: KIND/GROUP, then the time for "back",
-// and then the team. The form must stay, because servers of earlier releases share the record of what was sent.
-func (g *Group) incidentEvent(kind string) string {
+// incidentEventID returns the id of the event that announces this kind of incident: KIND/GROUP, then the time for
+// "back", and then the team. The form must stay, because servers of earlier releases share the record of what was sent.
+func (g *Group) incidentEventID(kind string) string {
 	event := kind + "/" + g.ID
 	if kind == incident.Back {
 		event += "/" + g.clearedAt().Format(time.RFC3339Nano)
@@ -100,27 +102,27 @@ func (g *Group) incidentEvent(kind string) string {
 
 // observeGroups raises and clears the incidents of groups.
 func (s *incidentState) observeGroups(t *tx, now time.Time) error {
-	list, err := countGroups(t, unfinished)
+	list, err := countGroups(t, unfinishedMessages)
 	if err != nil {
 		return err
 	}
-	list.Groups = slices.DeleteFunc(list.Groups, func(g Group) bool { return wasTakenQuietly(t, &g) })
+	list.Groups = slices.DeleteFunc(list.Groups, func(g Group) bool { return wasReplayedWithoutFailing(t, &g) })
 	hasIncident := map[string]bool{}
 	for _, e := range s.Open {
 		hasIncident[e.Group] = true
 	}
 	// Describe only the groups that have an incident, or can get one.
-	groups, old := partitionGroups(list.Groups, func(g *Group) bool { return hasIncident[g.ID] || g.failedLately(t.Now) })
-	groups = append(groups, onceEmptied(t, old)...)
+	groups, inactive := partitionGroups(list.Groups, func(g *Group) bool { return hasIncident[g.ID] || g.failedLately(t.Now) })
+	groups = append(groups, onlyEverEmptied(t, inactive)...)
 	describeGroups(t, groups)
 	judged := map[string]bool{}
 	for i := range groups {
-		parts := []*Group{&groups[i]}
+		shares := []*Group{&groups[i]}
 		if t.hasTeams() {
-			parts = groups[i].teamShares()
+			shares = groups[i].teamShares()
 		}
-		for _, g := range parts {
-			key := g.incidentEvent("group") // the key must not depend on the kind, so "group" takes its place
+		for _, g := range shares {
+			key := g.incidentEventID("group") // the key must not depend on the kind, so "group" takes its place
 			judged[key] = true
 			s.observeGroup(key, g, now)
 		}
@@ -135,10 +137,10 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 	return nil
 }
 
-// wasTakenQuietly reports whether all unfinished messages of a group were replayed to consumers that report no
-// outcomes, and their copies were consumed without failing again (see [Progress].Quiet). No report will come, so the
+// wasReplayedWithoutFailing reports whether all unfinished messages of a group were replayed to consumers that report
+// no outcomes, and their copies were consumed without failing again (see [Progress].Quiet). No report will come, so the
 // group counts as emptied.
-func wasTakenQuietly(t *tx, g *Group) bool {
+func wasReplayedWithoutFailing(t *tx, g *Group) bool {
 	if g.States[Sent] < g.Count {
 		return false
 	}
@@ -152,9 +154,9 @@ func wasTakenQuietly(t *tx, g *Group) bool {
 	return true
 }
 
-// onceEmptied keeps the groups that were emptied at some time. These can be back without a recent failure: see
-// [Group.refilled].
-func onceEmptied(t *tx, groups []Group) []Group {
+// onlyEverEmptied keeps the groups that were emptied at some time. These can be back without a recent failure: see
+// [Group.waitsAgainAfterEmptied].
+func onlyEverEmptied(t *tx, groups []Group) []Group {
 	if len(groups) == 0 {
 		return nil
 	}
@@ -180,12 +182,12 @@ func (s *incidentState) observeGroup(key string, g *Group, now time.Time) {
 	}
 	hasNewFailures := g.failedLately(now) && !g.LastAt.Before(g.splitAt)
 	if open == nil && g.wasEmptiedUnnoticed() && hasNewFailures { // record that now, so that the group is back
-		g.emptiedAt = g.FirstAt
+		g.emptiedAt = g.FirstAt // the real time is not known, but this one is before the new failures
 		g.Back = true
 		s.emptied = append(s.emptied, emptiedGroup{g.ID, g.team, g.emptiedAt})
 	}
 	kind := g.incidentKind(now)
-	event := g.incidentEvent(kind)
+	event := g.incidentEventID(kind)
 	if open != nil && kind != incident.Back { // an open incident is only updated, unless the group is back
 		kind = open.Kind
 		event = open.Event

@@ -25,28 +25,28 @@ func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []
 		ids = append(ids, remaining[i].ID)
 	}
 	records := groupsByID(t, ids)
-	unseen := unseenSources(t)
+	hasUngrouped := sourcesWithUngroupedFailures(t)
 	for _, e := range gone {
 		sources := sourcesOfIncident(&e.Incident)
 		moved := slices.ContainsFunc(remaining, func(g Group) bool {
 			hasMessagesIn := func(source Source) bool { return g.Spans[source] != Span{} }
-			return records[e.Group].continuesIn(records[g.ID]) && slices.ContainsFunc(sources, hasMessagesIn)
+			return records[e.Group].hasMovedTo(records[g.ID]) && slices.ContainsFunc(sources, hasMessagesIn)
 		})
-		mayHaveNewFailures := slices.ContainsFunc(sources, func(source Source) bool { return unseen[source] })
+		mayHaveNewFailures := slices.ContainsFunc(sources, func(source Source) bool { return hasUngrouped[source] })
 		if moved || mayHaveNewFailures {
 			continue
 		}
 		ended := s.Clear(e.Key, now)
 		if ended {
-			countSilent(t, e)
+			countMissingOutcomes(t, e)
 			s.emptied = append(s.emptied, emptiedGroup{e.Group, e.Team, lastFailure(t, e.Group, e.Team)})
 		}
 	}
 }
 
-// continuesIn reports whether messages of g are listed under other. That is so if other is the root of g, to which g
+// hasMovedTo reports whether messages of g are listed under other. That is so if other is the root of g, to which g
 // was joined, or if a split of g has made it.
-func (g *groupRecord) continuesIn(other *groupRecord) bool {
+func (g *groupRecord) hasMovedTo(other *groupRecord) bool {
 	if g == nil || other == nil {
 		return false
 	}
@@ -55,22 +55,22 @@ func (g *groupRecord) continuesIn(other *groupRecord) bool {
 	return other.ID == g.Root || isPart
 }
 
-// unseenSources returns the queues whose newest failures may not have reached a group, because grouping is behind or
-// their drain fails.
-func unseenSources(t *tx) map[Source]bool {
+// sourcesWithUngroupedFailures returns the queues whose newest failures may not have reached a group, because grouping
+// is behind or their drain fails.
+func sourcesWithUngroupedFailures(t *tx) map[Source]bool {
 	oldest := oldestUngroupedArrival(t)
 	behind := !oldest.IsZero() && t.Now.Sub(oldest) > notifyPollInterval
 	drainFails := map[int64]bool{}
 	for _, p := range loadDrainedQueues(t) {
 		drainFails[p.id] = p.Drained && p.Trouble != ""
 	}
-	unseen := map[Source]bool{}
+	sources := map[Source]bool{}
 	for _, known := range t.knownSources() {
 		if behind || drainFails[known.place] {
-			unseen[known.Source] = true
+			sources[known.Source] = true
 		}
 	}
-	return unseen
+	return sources
 }
 
 // lastFailure returns when a group has last failed in the queues of a team.
@@ -83,19 +83,19 @@ func lastFailure(t *tx, group, team string) (last time.Time) {
 	return last
 }
 
-// countSilent notes in an ended incident how many of its replayed messages have no reported outcome, so that the
-// notification of its end claims no success for them. It leaves out those that got their state before the incident
+// countMissingOutcomes notes in an ended incident how many of its replayed messages have no reported outcome, so that
+// the notification of its end claims no success for them. It leaves out those that got their state before the incident
 // began.
-func countSilent(t *tx, e *incident.Entry) {
+func countMissingOutcomes(t *tx, e *incident.Entry) {
 	ids := queryColumn[string](t, `SELECT DISTINCT g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
 		WHERE t.state IN ('sent', 'no_news') AND t.n > 0`)
 	records := groupsByID(t, append(ids, e.Group))
 	for _, id := range ids {
-		if id != e.Group && !records[e.Group].continuesIn(records[id]) {
+		if id != e.Group && !records[e.Group].hasMovedTo(records[id]) {
 			continue
 		}
-		for plan, n := range silentByPlan(t, id, e.Team, e.Since) {
-			if p, err := findPlan(t, plan); err == nil && p.Quiet {
+		for plan, n := range missingOutcomesByPlan(t, id, e.Team, e.Since) {
+			if p, err := findPlan(t, plan); err == nil && p.Quiet { // its copies were consumed, and did not fail again
 				e.Quiet += n
 			} else {
 				e.Unreported += n
@@ -104,9 +104,9 @@ func countSilent(t *tx, e *incident.Entry) {
 	}
 }
 
-// silentByPlan counts a team's replayed messages of a group that have no outcome, by plan. It counts those whose state
-// has changed since a time.
-func silentByPlan(t *tx, group, team string, since time.Time) map[int64]int64 {
+// missingOutcomesByPlan counts a team's replayed messages of a group that have no outcome, by plan. It counts those
+// whose state has changed since a time.
+func missingOutcomesByPlan(t *tx, group, team string, since time.Time) map[int64]int64 {
 	counts := map[int64]int64{}
 	var plan, n int64
 	for _, b := range binsOfGroups(t, group) {

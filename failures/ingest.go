@@ -81,7 +81,7 @@ func (in Intake) awaitStandbys(ctx context.Context, batch committedBatch) error 
 		})
 	}
 	if err == nil {
-		in.db.ExpectProgress(batch.progress)
+		in.db.ExpectProgress(batch.progress) // from now on, lower counters mean that commits were lost
 	}
 	return err
 }
@@ -90,7 +90,7 @@ func arrivalMicros(t *tx, seq int64) int64 {
 	return queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, seq)
 }
 
-// keep is [Intake.Keep] without the wait for the standbys. driver may be nil: see [Intake.matchSpellings].
+// keep is [Intake.Keep] without the wait for the standbys. driver may be nil: see [Intake.flagSecretsByQueueAlias].
 func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any) (batch committedBatch, err error) {
 	batch.primary = in.db.Standbys.Primary()
 	incoming := make([]incomingMessage, len(messages))
@@ -99,7 +99,7 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		scratch = envelope.Append(scratch[:0], m)
 		incoming[i] = newIncomingMessage(m, slices.Clone(scratch))
 	}
-	appliedPolicy, err := in.matchSpellings(ctx, incoming, driver)
+	appliedPolicy, err := in.flagSecretsByQueueAlias(ctx, incoming, driver)
 	if err != nil {
 		return batch, err
 	}
@@ -113,7 +113,7 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		}
 		allowed, report := dropSecrets(t, incoming)
 		secrets = report
-		in.markOvertaken(t, allowed)
+		in.flagMaybeStoredByPeer(t, allowed)
 		waitingByDigest := in.findDuplicates(t, allowed)
 		seq := t.Counters[counterArrived]
 		rows := make([]sqlArgs, 0, len(allowed))

@@ -21,8 +21,8 @@ type queueDrainer struct {
 	tasks  *periodicTasks
 	turns  *ingestTurns
 
-	lastStored  int64     // the store's last number after this drainer's latest batch
-	unlimitedAt time.Time // when it last saw that no team has a size limit
+	lastStored     int64     // the store's last number after this drainer's latest batch
+	noTeamLimitsAt time.Time // when it last saw that no team has a size limit
 }
 
 func (d *queueDrainer) task() task {
@@ -36,6 +36,7 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	if err := d.checkTeamLimit(ctx); err != nil {
 		return err
 	}
+	// Depth only checks here that the queue exists and can be reached.
 	if _, err := d.broker.Driver.Depth(ctx, d.queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		if hint := d.broker.MissingHint; hint != nil && errors.Is(err, broker.ErrMissing) {
 			return fmt.Errorf("%w%s", err, hint(d.queue))
@@ -47,17 +48,17 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	}
 	// The server reports the error of this task's previous run until a batch is stored. An empty queue gives no batch,
 	// so a timer also clears that error once the drain has run for a while without failing.
-	idle, cancelIdle := context.WithCancel(ctx)
-	ended := make(chan struct{})
+	timerCtx, cancelTimer := context.WithCancel(ctx)
+	timerEnded := make(chan struct{})
 	go func() {
-		defer close(ended)
-		if wait.Sleep(idle, heartbeatInterval) {
+		defer close(timerEnded)
+		if wait.Sleep(timerCtx, heartbeatInterval) {
 			d.tasks.RecordResult(d.task(), nil)
 		}
 	}()
 	stopIdleTimer := func() {
-		cancelIdle()
-		<-ended
+		cancelTimer()
+		<-timerEnded
 	}
 	defer stopIdleTimer()
 	drain := d.broker.Drain
@@ -100,7 +101,7 @@ func (d *queueDrainer) storeOnce(ctx context.Context, messages []*broker.Stored)
 	batch, err := d.keep(ctx, messages, d.broker.Driver)
 	if err == nil {
 		d.lastStored = batch.last
-		d.turns.noteBatch(batch.last)
+		d.turns.recordStoredBatch(batch.last)
 	}
 	if errors.Is(err, store.ErrFull) {
 		d.recordNeededSpace(ctx, messages)

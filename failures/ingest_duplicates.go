@@ -26,16 +26,16 @@ type incomingMessage struct {
 	// whole page for each message.
 	dedupKey int64
 
-	overtaken bool // another server may have stored it meanwhile: see [Intake.markOvertaken]
+	maybeStoredByPeer bool // another server may have stored it meanwhile: see [Intake.flagMaybeStoredByPeer]
 
 	// inSecretQueue is true if it must be dropped, because the setting sensitive_keys names its queue by another
-	// spelling: see [Intake.matchSpellings].
+	// spelling: see [Intake.flagSecretsByQueueAlias].
 	inSecretQueue bool
 }
 
 func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
 	h := sha256.New()
-	h.Write(withoutRoute(m, envelope))
+	h.Write(envelopeForDigest(m, envelope))
 	h.Write(m.Message.Body)
 	h.Write([]byte(m.Ref))
 	digest := h.Sum(nil)[:16]
@@ -43,9 +43,9 @@ func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
 	return incomingMessage{Stored: m, envelope: envelope, digest: string(digest), dedupKey: dedupKey}
 }
 
-// withoutRoute returns the envelope without the queues that the driver has looked up through RabbitMQ's management API.
-// That API may answer for one delivery and not for the next, so the digest must not depend on it.
-func withoutRoute(m *broker.Stored, whole []byte) []byte {
+// envelopeForDigest returns the envelope without the queues that the driver has looked up through RabbitMQ's management
+// API. That API may answer for one delivery and not for the next, so the digest must not depend on it.
+func envelopeForDigest(m *broker.Stored, whole []byte) []byte {
 	if len(expiry.Route(m.Native))+len(dlqformat.BoundQueues(m.Native)) == 0 {
 		return whole
 	}
@@ -56,27 +56,29 @@ func withoutRoute(m *broker.Stored, whole []byte) []byte {
 
 // mayBeDuplicate reports whether the store may have seen this very copy. A message with a Ref, the broker's own name
 // for the copy, is always looked up.
-func (m incomingMessage) mayBeDuplicate() bool { return m.Redelivered || m.overtaken || m.Ref != "" }
+func (m incomingMessage) mayBeDuplicate() bool {
+	return m.Redelivered || m.maybeStoredByPeer || m.Ref != ""
+}
 
 // hasID reports whether the message has failure headers or an id. Without either, two different messages may have the
 // same bytes.
 func (m incomingMessage) hasID() bool { return m.Capture != nil || m.Message.ID != "" }
 
-// markOvertaken flags messages that may be duplicates although the broker has not marked them as redelivered. While
-// this server was frozen, the broker may have redelivered its batch to another server, which has stored it. Only
+// flagMaybeStoredByPeer flags messages that may be duplicates although the broker has not marked them as redelivered.
+// While this server was frozen, the broker may have redelivered its batch to another server, which has stored it. Only
 // messages without an id are flagged, because nothing else would show that those are duplicates.
 //
 // To find them, all servers keep the highest dedupKey of a redelivered message without an id in a counter. Keys grow
 // with time, and no server has stored a redelivery with a higher key, so such a message needs no flag.
-func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
+func (in Intake) flagMaybeStoredByPeer(t *tx, incoming []incomingMessage) {
 	counter := fmt.Sprint("redelivered_", in.queueID)
 	highest, hasHighest := t.Counters[counter]
 	for i, m := range incoming {
 		if m.hasID() {
 			continue
 		}
-		incoming[i].overtaken = hasHighest && m.dedupKey <= highest
-		if m.Redelivered && !incoming[i].overtaken {
+		incoming[i].maybeStoredByPeer = hasHighest && m.dedupKey <= highest
+		if m.Redelivered && !incoming[i].maybeStoredByPeer {
 			highest = m.dedupKey
 			hasHighest = true
 		}
@@ -98,13 +100,14 @@ func (in Intake) findDuplicates(t *tx, incoming []incomingMessage) map[string]in
 			dedupKeys = append(dedupKeys, m.dedupKey)
 		}
 	}
-	known := map[string]int{}
+	waitingByDigest := map[string]int{}
 	if len(dedupKeys) > 0 {
 		var digest []byte
 		var waiting int
+		// Each message counts 1, unless it has a state other than waiting. One that is not grouped yet has no state.
 		t.Each(`SELECT digest, sum(1 - (SELECT count(*) FROM {states} s WHERE s.seq = m.seq AND s.state <> 'waiting'))
 			FROM {messages} m WHERE mark = ANY($1) AND place = $2 GROUP BY digest`,
-			sqlArgs{dedupKeys, in.queueID}, sqlArgs{&digest, &waiting}, func() { known[string(digest)] = waiting })
+			sqlArgs{dedupKeys, in.queueID}, sqlArgs{&digest, &waiting}, func() { waitingByDigest[string(digest)] = waiting })
 	}
-	return known
+	return waitingByDigest
 }

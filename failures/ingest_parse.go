@@ -38,22 +38,22 @@ func (s *Store) catchUp(ctx context.Context, afterBatch func()) error {
 // round.
 const batchesPerTurn = 16
 
-// groupBatches groups up to [batchesPerTurn] batches, and reports whether there was something to do. cursor and end
-// name two counters: the number that was reached, and the last number to group. It parses the next batch while the
-// database writes this one.
-func groupBatches(ctx context.Context, db database, cursor, end string, afterBatch func()) (hadWork bool, _ error) {
-	batch, err := parseBatch(ctx, db, cursor, end, 0)
+// groupBatches groups up to [batchesPerTurn] batches, and reports whether there was something to do. The counter named
+// cursorCounter has the number that was reached, and endCounter the last number to group. It parses the next batch
+// while the database writes this one.
+func groupBatches(ctx context.Context, db database, cursorCounter, endCounter string, afterBatch func()) (hadWork bool, _ error) {
+	batch, err := parseBatch(ctx, db, cursorCounter, endCounter, 0)
 	hadWork = batch != nil
 	for n := 1; batch != nil && err == nil; n++ {
 		var next *parsedBatch
 		var parsing sync.WaitGroup
 		if batch.more && n < batchesPerTurn {
-			parsing.Go(func() { next, err = parseBatch(ctx, db, cursor, end, batch.upTo) })
+			parsing.Go(func() { next, err = parseBatch(ctx, db, cursorCounter, endCounter, batch.upTo) })
 		}
-		saved, saveErr := batch.save(ctx, db, cursor)
+		saved, saveErr := batch.save(ctx, db, cursorCounter)
 		if saveErr == nil {
 			afterBatch()
-			saveErr = mergeSegments(ctx, db)
+			saveErr = mergeSegments(ctx, db) // each batch adds a segment to the search index
 		}
 		parsing.Wait()
 		if saveErr != nil || !saved {
@@ -75,21 +75,21 @@ type parsedBatch struct {
 
 var postingsPool = sync.Pool{New: func() any { return new(searchindex.Postings) }}
 
-// parseBatch reads and indexes the next batch. cursor and end are as in [groupBatches]. If the previous batch is not
+// parseBatch reads and indexes the next batch. The two counters are as in [groupBatches]. If the previous batch is not
 // saved yet, after is its last number, and otherwise 0. parseBatch returns nil if no message is left. If an older
 // release has grouped messages, it also has the index rebuilt.
-func parseBatch(ctx context.Context, db database, cursor, end string, after int64) (b *parsedBatch, err error) {
+func parseBatch(ctx context.Context, db database, cursorCounter, endCounter string, after int64) (b *parsedBatch, err error) {
 	var messages []storedMessage
 	var rules redact.Rules
 	var needsReindex bool
 	err = db.read(ctx, "reading messages", func(t *tx) error {
 		needsReindex = t.indexedByOlderRelease()
-		after = max(after, t.Counters[cursor])
-		if seqs := seqRange(after, t.Counters[end]); len(seqs) > 0 {
+		after = max(after, t.Counters[cursorCounter])
+		if seqs := seqRange(after, t.Counters[endCounter]); len(seqs) > 0 {
 			var rest []int64
 			messages, rest = loadBatch(t, seqs)
 			upTo := after + int64(len(seqs)-len(rest))
-			b = &parsedBatch{after: after, upTo: upTo, more: upTo < t.Counters[end], hideChanges: t.Counters[counterHideChanges]}
+			b = &parsedBatch{after: after, upTo: upTo, more: upTo < t.Counters[endCounter], hideChanges: t.Counters[counterHideChanges]}
 			rules = loadPolicy(t).Hide.rules()
 		}
 		return nil
@@ -111,33 +111,33 @@ func parseBatch(ctx context.Context, db database, cursor, end string, after int6
 	return b, nil
 }
 
-// save stores the batch, and moves the counter cursor. It does nothing if another server was faster, or if the rules
-// for hiding have changed since the batch was parsed.
-func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (saved bool, err error) {
+// save stores the batch, and advances cursorCounter. It does nothing if another server was faster, or if the rules for
+// hiding have changed since the batch was parsed.
+func (b *parsedBatch) save(ctx context.Context, db database, cursorCounter string) (saved bool, err error) {
 	err = db.write(ctx, "grouping messages", func(t *tx) error {
-		saved = t.Counters[cursor] == b.after && t.Counters[counterHideChanges] == b.hideChanges
+		saved = t.Counters[cursorCounter] == b.after && t.Counters[counterHideChanges] == b.hideChanges
 		if !saved {
 			return nil
 		}
 		switch {
-		case cursor == counterGrouped: // new messages
+		case cursorCounter == counterGrouped: // new messages
 			groupMessages(t, b.messages)
 			// If this counter is behind, it must stay behind, because that is how [tx.indexedByOlderRelease] knows.
 			if t.Counters[counterIndexed] == b.after {
 				t.SetCounter(counterIndexed, b.upTo)
 			}
-		case t.Counters[counterKeepsGroups] == 1: // a reread that moves no message to another group
+		case t.Counters[counterRereadKeepsGroups] == 1: // a reread that moves no message to another group
 			renewFacts(t, b.messages)
 		default: // a full reread
-			secrets := quotesOfSecrets(t, b.messages)
+			secretQuotes := quotesOfSecrets(t, b.messages)
 			regroupMessages(t, b.messages)
-			if len(secrets) > 0 {
-				forgetQuotes(t, secrets)
+			if len(secretQuotes) > 0 {
+				forgetQuotes(t, secretQuotes)
 			}
 		}
-		maskGroups(t, b.messages, cursor == counterReread)
+		maskGroups(t, b.messages, cursorCounter == counterReread)
 		saveSegment(t, indexSegment{first: b.after + 1, last: b.upTo, messages: int64(len(b.messages))}, b.pages)
-		t.SetCounter(cursor, b.upTo)
+		t.SetCounter(cursorCounter, b.upTo)
 		return nil
 	})
 	return saved, err
@@ -161,7 +161,7 @@ func insertFacts(t *tx, parsed []*parsedMessage) {
 func groupMessages(t *tx, parsed []*parsedMessage) {
 	grouper := newMessageGrouper(t, parsed)
 	change := bucketCounts{}
-	grouper.findPatterns(parsed)
+	grouper.joinSimilarTitles(parsed)
 	rows := make([]sqlArgs, len(parsed))
 	brakes := brakeSigns{}
 	for i, m := range parsed {
@@ -188,7 +188,7 @@ func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	moved := map[int64][]int64{} // the numbers of the messages, by their new bin
 	states := loadStates(t, seqs)
 	grouper.keepOldGroups(bySeq, states)
-	grouper.findPatterns(parsed)
+	grouper.joinSimilarTitles(parsed)
 	for _, state := range states {
 		m := bySeq[state.seq]
 		b := grouper.binFor(m)

@@ -18,7 +18,7 @@ func (s *Store) Reread(ctx context.Context, by Act) error {
 // startReread has all messages indexed and grouped again.
 func startReread(t *tx, by Act) {
 	startReindex(t)
-	t.SetCounter(counterKeepsGroups, 0)
+	t.SetCounter(counterRereadKeepsGroups, 0)
 	by.audit(t, Event{Action: "reread started", Count: t.Counters[counterGrouped] - t.Counters[counterRemoved]})
 }
 
@@ -26,13 +26,13 @@ func startReread(t *tx, by Act) {
 // group. If a full reread is under way, that starts again instead.
 func startReindex(t *tx) {
 	if !t.rereading() {
-		t.SetCounter(counterKeepsGroups, 1)
+		t.SetCounter(counterRereadKeepsGroups, 1)
 	}
 	t.SetCounter(counterReread, 0)
 	t.SetCounter(counterRereadTo, t.Counters[counterGrouped])
 	t.SetCounter(counterIndexed, t.Counters[counterGrouped])
-	t.SetCounter(counterIndexedHidings, t.Counters[counterHideChanges])
-	t.SetCounter(counterUnmaskedPlans, t.Counters["plans"])
+	t.SetCounter(counterIndexedHideChanges, t.Counters[counterHideChanges])
+	t.SetCounter(counterUnmaskedPlans, t.Counters["plans"]) // the id of the newest plan
 }
 
 func reindexAfterUpgrade(ctx context.Context, db database) error {
@@ -48,16 +48,16 @@ func reindexAfterUpgrade(ctx context.Context, db database) error {
 // keeps each of the first two equal to another counter, but an older release advances only that other one. So a
 // difference shows that an older release has been at work, before an upgrade or after a rollback.
 const (
-	counterIndexed        = "indexed"         // follows counterGrouped
-	counterIndexedHidings = "indexed_hidings" // follows counterHideChanges
-	counterKeepsGroups    = "keeps_groups"    // 1 if the reread is only a reindex: see [startReindex]
-	counterUnmaskedPlans  = "unmasked_plans"  // the last plan whose notes may have hidden values
+	counterIndexed            = "indexed"         // follows counterGrouped
+	counterIndexedHideChanges = "indexed_hidings" // follows counterHideChanges
+	counterRereadKeepsGroups  = "keeps_groups"    // 1 if the reread is only a reindex: see [startReindex]
+	counterUnmaskedPlans      = "unmasked_plans"  // the last plan whose notes may have hidden values
 )
 
 // indexedByOlderRelease reports whether an older release has grouped messages, or changed what is hidden. The index may
 // then have hidden values, or lack words of bodies that Holdfast now decodes.
 func (t *tx) indexedByOlderRelease() bool {
-	return t.Counters[counterIndexed] != t.Counters[counterGrouped] || t.Counters[counterIndexedHidings] != t.Counters[counterHideChanges]
+	return t.Counters[counterIndexed] != t.Counters[counterGrouped] || t.Counters[counterIndexedHideChanges] != t.Counters[counterHideChanges]
 }
 
 func (t *tx) rereading() bool { return t.Counters[counterReread] < t.Counters[counterRereadTo] }

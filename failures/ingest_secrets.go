@@ -54,14 +54,14 @@ func secretRule(t *tx) sensitive.Rule {
 	return rule
 }
 
-// matchSpellings finds the messages whose queue the rule names by another spelling, as shop/orders for SQS's
+// flagSecretsByQueueAlias finds the messages whose queue the rule names by another spelling, as shop/orders for SQS's
 // shop-orders. If the rule has the exact name, it flags them to be dropped. If only a wildcard matches, they are stored
 // but hidden, because the wildcard may reach further than its author knew.
 //
 // A lookup can take a request to the broker, so this runs before the transaction that stores the batch. It fails while
 // a name cannot be looked up, and the batch then stays on the broker. It returns the policy that it has applied, or nil
 // if the driver has one name for each queue.
-func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage, driver any) (policy *Policy, err error) {
+func (in Intake) flagSecretsByQueueAlias(ctx context.Context, incoming []incomingMessage, driver any) (policy *Policy, err error) {
 	if !secretnames.HasSpellings(driver) {
 		return nil, nil
 	}
@@ -84,7 +84,7 @@ func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage,
 			return nil, err
 		}
 		incoming[i].inSecretQueue = match.Exact
-		if match.Spelling != "" {
+		if match.Spelling != "" { // the rule matches this spelling, exactly or by a wildcard
 			// Flag it as hidden. The digest stays as it is, so a duplicate is recognised even if the rule changes.
 			incoming[i].envelope = envelope.Append(nil, sensitive.HideAs(m.Stored, match.Spelling))
 		}

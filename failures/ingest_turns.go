@@ -30,7 +30,7 @@ const (
 type ingestTurns struct {
 	sqldb.DB
 	turn chan struct{} // full while a drain writes
-	work *workWatcher
+	work *workWatcher  // polls how far grouping has got
 
 	mu     sync.Mutex
 	recent [maxUngroupedBatches]int64 // the last number of each recent batch, oldest first
@@ -51,8 +51,8 @@ func (it *ingestTurns) Write(ctx context.Context, doing, lock string, fn func(sq
 	return it.DB.Write(ctx, doing, lock, fn)
 }
 
-// noteBatch records a stored batch whose last message has the number last, and wakes the server to group it.
-func (it *ingestTurns) noteBatch(last int64) {
+// recordStoredBatch records a stored batch whose last message has the number last, and wakes the server to group it.
+func (it *ingestTurns) recordStoredBatch(last int64) {
 	it.mu.Lock()
 	defer it.mu.Unlock()
 	copy(it.recent[:], it.recent[1:])
@@ -65,9 +65,9 @@ func (it *ingestTurns) noteBatch(last int64) {
 // not wait.
 func (it *ingestTurns) awaitGrouping(ctx context.Context, ownLast int64) {
 	it.mu.Lock()
-	needed := min(ownLast, it.recent[0])
+	mustBeGrouped := min(ownLast, it.recent[0])
 	it.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, maxGroupingWait)
 	defer cancel()
-	it.work.await(ctx, func(w pendingWork) bool { return w.grouped >= needed })
+	it.work.await(ctx, func(w pendingWork) bool { return w.grouped >= mustBeGrouped })
 }

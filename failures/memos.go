@@ -78,10 +78,11 @@ func (ms Memos) List(ctx context.Context, kind string) (all []Memo, err error) {
 	return all, err
 }
 
-// queryMemos returns the memos of a kind that have not expired. rest ends the query, and its arguments begin with $3.
-func queryMemos(t *tx, kind, rest string, args ...any) (all []Memo) {
+// queryMemos returns the memos of a kind that have not expired. sqlSuffix ends the query, and its arguments begin with
+// $3.
+func queryMemos(t *tx, kind, sqlSuffix string, args ...any) (all []Memo) {
 	m := Memo{Kind: kind}
-	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+rest, append(sqlArgs{kind, microsOf(t.Now)}, args...),
+	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+sqlSuffix, append(sqlArgs{kind, microsOf(t.Now)}, args...),
 		sqlArgs{&m.Key, (*micros)(&m.Until), &m.Value}, func() { all = append(all, m) })
 	return all
 }

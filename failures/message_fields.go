@@ -119,9 +119,9 @@ func (ms Messages) comparedByFilter(ctx context.Context, f Filter, listed []Summ
 		}
 		s.printsValues = true
 		for _, m := range listed {
-			s.eachVisible(t, []int64{m.Number}, func(seq int64, b *namedBin, seen *filter.Message) {
+			s.eachVisible(t, []int64{m.Number}, func(seq int64, b *namedBin, visible *filter.Message) {
 				if t.bodies.has(b.source()) {
-					values[seq] = seen.Compared(root)
+					values[seq] = visible.Compared(root)
 				}
 			})
 		}

@@ -45,7 +45,7 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 		}
 		m = Message{Summary: summary, Stored: loaded[0].Stored, Items: itemsOf(t, number)}
 		// Leave out the plans that the caller may not see.
-		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, loadedEvent{Event: Event{Plan: i.Plan}}) })
+		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, eventWithSources{Event: Event{Plan: i.Plan}}) })
 		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
 		m.Original = originalNumber(t, loaded[0].storedMessage)
 		m.findRelated(t, loaded[0], sameID)
@@ -62,23 +62,23 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 // findWithSameID returns the summary of a message, and the numbers of the newest messages with its id, which may
 // include itself. An ordinary search would first load each [bin] of the store. This one asks the search index for
 // candidates first, and then loads only their bins.
-func findWithSameID(t *tx, own *parsedMessage) (_ Summary, sameID []int64, _ error) {
+func findWithSameID(t *tx, m *parsedMessage) (_ Summary, sameID []int64, _ error) {
 	const maxCandidates, maxFound = 1000, 20
-	s, err := parseSearch(t, Filter("state:all").And("id", sanitize(own.id(), maxNote)))
+	s, err := parseSearch(t, Filter("state:all").And("id", sanitize(m.id(), maxNote)))
 	if err != nil {
 		return Summary{}, nil, err
 	}
-	seqs := []int64{own.seq} // the candidates follow
-	indexReader := *s        // a copy, so that the cursor of s stays
+	seqs := []int64{m.seq} // the candidates follow
+	indexReader := *s      // a copy, so that the cursor of s stays
 	for len(seqs) < maxCandidates && !indexReader.ended() {
 		seqs = append(seqs, indexReader.candidates(t, maxCandidates)...)
 	}
 	s.findBuckets(t, `AND b.id IN (SELECT bin FROM {states} WHERE seq = ANY($2))`, seqs)
-	found := s.summaries(t, []int64{own.seq})
+	found := s.summaries(t, []int64{m.seq})
 	if len(found) == 0 {
-		return Summary{}, nil, messageNotFound(t, own.seq)
+		return Summary{}, nil, messageNotFound(t, m.seq)
 	}
-	if len(seqs) == 2 && seqs[1] == own.seq { // the message is its only candidate
+	if len(seqs) == 2 && seqs[1] == m.seq { // the message is its only candidate
 		return found[0], seqs[1:], nil
 	}
 	// Have the search test these candidates, and read the index no more.
@@ -88,26 +88,26 @@ func findWithSameID(t *tx, own *parsedMessage) (_ Summary, sameID []int64, _ err
 }
 
 // findRelated finds Twins and Earlier, given the messages with the same id.
-func (m *Message) findRelated(t *tx, own *parsedMessage, sameID []int64) {
-	replay, _ := parseReplayID(own.entry.ReplayID)
+func (m *Message) findRelated(t *tx, parsed *parsedMessage, sameID []int64) {
+	replay, _ := parseReplayID(parsed.entry.ReplayID)
 	var others []storedMessage
-	if rest := slices.DeleteFunc(slices.Clone(sameID), func(seq int64) bool { return seq == own.seq }); len(rest) > 0 {
+	if rest := slices.DeleteFunc(slices.Clone(sameID), func(seq int64) bool { return seq == parsed.seq }); len(rest) > 0 {
 		others, _ = loadBatch(t, rest)
 	}
 	for _, other := range parseMessages(others) {
-		if other.replayGeneration() == own.replayGeneration() && bytes.Equal(other.Message.Body, own.Message.Body) {
+		if other.sameFailureKey() == parsed.sameFailureKey() && bytes.Equal(other.Message.Body, parsed.Message.Body) {
 			m.Twins = append(m.Twins, other.seq)
 		}
 	}
 	// When a replayed copy fails again, its number is stored in the column "again" of the plan's item for the earlier
 	// message. That earlier message has the same id, or is the one that the replay id names.
-	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, replay.seq)), own.seq)
+	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, replay.seq)), parsed.seq)
 }
 
-// replayGeneration returns a key that is equal for two stored copies of the same failure. It has the message's id and
+// sameFailureKey returns a key that is equal for two stored copies of the same failure. It has the message's id and
 // queue. For a replayed copy it also has the number of the message that was replayed, but not the plan, because two
 // plans may have sent the same stored message.
-func (m *parsedMessage) replayGeneration() [3]string {
+func (m *parsedMessage) sameFailureKey() [3]string {
 	replay := m.entry.ReplayID
 	if id, fromPlan := parseReplayID(replay); fromPlan {
 		replay = fmt.Sprint(id.seq)

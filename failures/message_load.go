@@ -29,17 +29,18 @@ type storedMessage struct {
 func loadMessages(t *tx, seqs []int64) []storedMessage {
 	all := make([]storedMessage, 0, len(seqs))
 	var m storedMessage
-	var head, body []byte
+	var encodedEnvelope, body []byte
 	var brokerName string
 	columns := `seq, place, weight, arrived_at, twice, envelope, body`
-	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}
-	if content.HasBrokerRegistries() && !t.rescuing { // the broker decides which schema registry decodes the body
+	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &encodedEnvelope, &body}
+	// The broker decides which schema registry decodes the body. The rescue of a damaged store does without it.
+	if content.HasBrokerRegistries() && !t.rescuing {
 		columns += `, (SELECT p.broker FROM {places} p WHERE p.id = place)`
 		into = append(into, &brokerName)
 	}
 	where, args := t.seqIn(seqs)
 	t.Each(`SELECT `+columns+` FROM {messages} WHERE `+where+` ORDER BY seq`, args, into, func() {
-		m.Stored = decodeEnvelope(head, body)
+		m.Stored = decodeEnvelope(encodedEnvelope, body)
 		m.Message.Broker = brokerName
 		all = append(all, m)
 	})
@@ -49,8 +50,8 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 
 // decodeEnvelope returns just the body and a CaptureErr if the envelope is damaged. So one bad row does not stop the
 // work on others, and its body can still be exported.
-func decodeEnvelope(head, body []byte) *broker.Stored {
-	m, err := envelope.Read(head, body)
+func decodeEnvelope(encoded, body []byte) *broker.Stored {
+	m, err := envelope.Read(encoded, body)
 	if err != nil {
 		return &broker.Stored{Message: &broker.Message{Body: body}, CaptureErr: err}
 	}

@@ -42,9 +42,9 @@ func parseMessages(messages []storedMessage) []*parsedMessage {
 			parsed.reading = fingerprint.Read(parsed.errorText)
 			readings[parsed.errorText] = parsed.reading
 		}
-		parsed.group = parsed.reading.Group(currentRules)
+		parsed.group = parsed.reading.Group(currentRulesVersion)
 		parsed.entry.Group = parsed.group.ID
-		if at := parsed.entry.FailedAt; at.Unix() > 0 {
+		if at := parsed.entry.FailedAt; at.Unix() > 0 { // neither the zero time nor the Unix epoch is a time of failure
 			parsed.failedAt = slices.MinFunc([]time.Time{at, m.arrivedAt.Add(-time.Microsecond)}, time.Time.Compare)
 		}
 		if parsed.entry.Library != "" {
@@ -81,12 +81,12 @@ func (m *parsedMessage) firstFailedAt() time.Time {
 // beganAt returns when the message first had its present error. That is the time of its first failed attempt, if that
 // attempt had the same error and was not long ago, and if the message is not a replayed copy. Otherwise it is failedAt.
 func (m *parsedMessage) beganAt() time.Time {
-	const longest = day / 2 // a group counts as new for a day from this time, and should still be new when it appears
+	const maxEarlier = day / 2 // a group counts as new for a day from this time, and should still be new when it appears
 	c := m.Capture
 	if c == nil {
 		return m.failedAt
 	}
-	beganShortlyBefore := c.FirstFailedAt.Before(m.failedAt) && m.failedAt.Sub(c.FirstFailedAt) <= longest
+	beganShortlyBefore := c.FirstFailedAt.Before(m.failedAt) && m.failedAt.Sub(c.FirstFailedAt) <= maxEarlier
 	if !beganShortlyBefore || triage.ReplayID(m.Stored) != "" {
 		return m.failedAt
 	}
@@ -104,5 +104,6 @@ func (m *parsedMessage) beganBefore(at time.Time) bool {
 	if m.failedAt.Before(at) {
 		return true
 	}
+	// The first test is cheap. beganAt may have to parse two errors.
 	return m.firstFailedAt().Before(at) && m.beganAt().Before(at)
 }

@@ -78,9 +78,9 @@ func loadStates(t *tx, seqs []int64) (all []messageState) {
 	return all
 }
 
-// changeState is the only way in which the state of a message changes. by is the plan that causes the change. It
-// updates the table tallies too, and the plan's own counts. The caller must save the plan.
-func changeState(t *tx, messages []messageState, to State, by *planRecord) {
+// changeState is the only way in which the state of a message changes. It updates the table tallies too, and the counts
+// of the plan that causes the change. The caller must save that plan.
+func changeState(t *tx, messages []messageState, to State, plan *planRecord) {
 	if len(messages) == 0 {
 		return
 	}
@@ -90,9 +90,9 @@ func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 		seqs[i] = m.seq
 		change[m.stateBucket]--
 		change[stateBucket{m.bin, to}]++
-		by.countTransition(m, to, t.Now)
+		plan.countTransition(m, to, t.Now)
 	}
-	where, args := t.seqIn(seqs, string(to), by.ID, microsOf(t.Now))
+	where, args := t.seqIn(seqs, string(to), plan.ID, microsOf(t.Now)) // these three become $1 to $3
 	t.Exec(`UPDATE {states} SET state = $1, plan_id = $2, changed_at = $3 WHERE `+where, args...)
 	change.apply(t)
 }

@@ -110,7 +110,7 @@ type Found struct {
 
 // List returns the messages that match, newest first.
 func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, err error) {
-	ctx, unjudged := unchecked.Collect(ctx)
+	ctx, uncheckedMessages := unchecked.Collect(ctx)
 	err = ms.db.read(ctx, "listing messages", func(t *tx) error {
 		s, err := newReadingSearch(t, f)
 		if err != nil {
@@ -129,11 +129,12 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		}
 		missedInIndex := len(found.Items) == 0 && s.usesIndex()
 		if missedInIndex || s.root.Contains(readsValues) {
-			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, allSegments)
-			found.LongBodies = len(long) > 0 && len(found.Items) == 0
+			// The index flags the messages of whose body it has only the start. A match may lie in the rest.
+			truncated, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, allSegments)
+			found.LongBodies = len(truncated) > 0 && len(found.Items) == 0
 		}
 		found.UnreadableBodies = s.countUnreadable(t)
-		found.Unchecked = triage.Unchecked(unjudged.Count())
+		found.Unchecked = triage.Unchecked(uncheckedMessages.Count())
 		return nil
 	})
 	return found, err

@@ -77,10 +77,10 @@ type Mirror struct {
 	unattended bool
 	visitedAt  atomic.Int64 // the last [Mirror.Visit], in Unix seconds
 
-	mu      sync.Mutex
-	queues  []*mirroredQueue // only grows
-	pending int              // the refreshes that are requested or running: 0 or 1
-	problem string           // see [MirrorStatus].Problem
+	mu               sync.Mutex
+	queues           []*mirroredQueue // only grows
+	pendingRefreshes int              // the refreshes that are requested or running: 0 or 1
+	problem          string           // see [MirrorStatus].Problem
 }
 
 // refreshRequest is a person's request to read queues again. wants reports whether a queue is to be read. accepts
@@ -98,7 +98,7 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.pending = 1 // the first read, which Run makes
+	m.pendingRefreshes = 1 // the first read, which Run makes
 	return m, m.findQueues(ctx)
 }
 
@@ -186,23 +186,23 @@ func (m *Mirror) readLoop(ctx context.Context) {
 // unless accepted names it.
 func (m *Mirror) Refresh(accepted ...string) error {
 	accepts := func(_, queue string) bool { return slices.Contains(accepted, queue) }
-	return m.request(refreshRequest{wants: anyQueue, accepts: accepts})
+	return m.requestRefresh(refreshRequest{wants: anyQueue, accepts: accepts})
 }
 
 // RefreshQueues is [Mirror.Refresh] for some queues of one broker. With accept, it reads them despite side effects.
 func (m *Mirror) RefreshQueues(brokerName string, queues []string, accept bool) error {
 	wants := func(name, queue string) bool { return name == brokerName && slices.Contains(queues, queue) }
-	return m.request(refreshRequest{wants: wants, accepts: func(string, string) bool { return accept }})
+	return m.requestRefresh(refreshRequest{wants: wants, accepts: func(string, string) bool { return accept }})
 }
 
-func (m *Mirror) request(r refreshRequest) error {
+func (m *Mirror) requestRefresh(r refreshRequest) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.pending > 0 {
+	if m.pendingRefreshes > 0 {
 		return errorf(ErrConflict, "the queues are being read now: wait until that has ended")
 	}
-	m.pending++
-	m.requests <- r
+	m.pendingRefreshes++
+	m.requests <- r // it cannot block: the channel has room for one, and no other refresh is pending
 	return nil
 }
 
@@ -221,7 +221,7 @@ func (m *Mirror) findQueues(ctx context.Context) (all error) {
 
 // findQueuesOf lists the queues of one broker. It adds new ones to the mirror, and updates what it knows of the others.
 func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
-	sources, err := c.Find(ctx)
+	sources, findErr := c.Find(ctx) // the queues that it returns are used despite an error
 	known := map[string]*mirroredQueue{}
 	for _, q := range m.allQueues() {
 		if q.brokerName == c.Broker {
@@ -243,7 +243,7 @@ func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
 		}
 		known[source.Queue].update(func(s *mirrorState) { s.source = source })
 	}
-	return err
+	return findErr
 }
 
 func (m *Mirror) addQueue(ctx context.Context, c MirrorConfig, source MirrorSource) (*mirroredQueue, error) {
@@ -265,6 +265,7 @@ func (m *Mirror) addQueue(ctx context.Context, c MirrorConfig, source MirrorSour
 
 // readAll carries out a refresh. findErr is the error of listing the queues for it, which [Mirror.Status] then shows.
 func (m *Mirror) readAll(ctx context.Context, findErr error, request refreshRequest) {
+	// The broker's statistics lag behind. By this time they cover what has happened before the request.
 	statisticsDue := time.Now().Add(readcost.StatisticsLag)
 	for _, q := range m.allQueues() {
 		if request.wants(q.brokerName, q.queue) {
@@ -274,7 +275,7 @@ func (m *Mirror) readAll(ctx context.Context, findErr error, request refreshRequ
 	err := errors.Join(findErr, m.store.CatchUp(ctx))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pending--
+	m.pendingRefreshes--
 	m.problem = ""
 	if err != nil {
 		m.problem = err.Error()

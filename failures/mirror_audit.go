@@ -26,11 +26,11 @@ func (m *Mirror) forwardAudit(ctx context.Context) {
 // forwardEvents forwards the events after a number, except for the store's own. It returns the number of the last one
 // that is forwarded.
 func (m *Mirror) forwardEvents(ctx context.Context, after int64) (int64, error) {
-	var events []loadedEvent
+	var events []eventWithSources
 	err := m.store.db.read(ctx, "reading the audit log", func(t *tx) error {
 		events = nil
 		for _, e := range eventsInScope(t, queryEvents(t, `seq > $1 AND actor <> $2 ORDER BY seq`, after, systemAct.By)) {
-			events = append(events, lastingEvent(t, e))
+			events = append(events, eventForServerLog(t, e))
 		}
 		return nil
 	})
@@ -49,10 +49,10 @@ func (m *Mirror) forwardEvents(ctx context.Context, after int64) (int64, error) 
 	return events[len(events)-1].Number, nil
 }
 
-// lastingEvent returns the form of an event for the server's log. That store does not have the mirror's plans and
+// eventForServerLog returns the form of an event for the server's log. That store does not have the mirror's plans and
 // groups, so their ids go into Detail. Unless the event concerns exactly one queue, it names none, and only people who
 // have all queues see it.
-func lastingEvent(t *tx, e Event) loadedEvent {
+func eventForServerLog(t *tx, e Event) eventWithSources {
 	var sources []Source
 	if e.Broker != "" {
 		sources = []Source{{e.Broker, e.Queue}}
@@ -64,10 +64,10 @@ func lastingEvent(t *tx, e Event) loadedEvent {
 	if e.Group != "" {
 		e.Detail = joinPresent(": ", "group "+e.Group, e.Detail)
 	}
-	lasting := loadedEvent{Event: Event{Number: e.Number, Actor: e.Actor, Action: e.Action, Count: e.Count, Why: e.Why, Detail: e.Detail}}
+	forwarded := eventWithSources{Event: Event{Number: e.Number, Actor: e.Actor, Action: e.Action, Count: e.Count, Why: e.Why, Detail: e.Detail}}
 	if len(sources) == 1 {
-		lasting.Queue = sources[0].Queue
-		lasting.sources = sources
+		forwarded.Queue = sources[0].Queue
+		forwarded.sources = sources
 	}
-	return lasting
+	return forwarded
 }

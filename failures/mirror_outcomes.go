@@ -18,7 +18,7 @@ import (
 // A watcher listens for one value of [broker.HeaderReplayID]. All copies of a plan therefore share that value, and the
 // [replayID] that names a single copy goes into [broker.HeaderWatched] instead.
 type mirrorOutcomes struct {
-	stops sync.Map // by broker name and shared id: the func() that ends the watch, or nil if that could not begin
+	stopFuncs sync.Map // by broker name and shared id: the func() that ends the watch, or nil if that could not begin
 
 	lastErrors sync.Map // by broker name: the error of the last request to watch, which may be nil
 
@@ -42,10 +42,10 @@ func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, 
 	if !can {
 		return
 	}
-	ownID, _ := a.Stamp[broker.HeaderReplayID].(string)
-	sharedID, _, _ := strings.Cut(ownID, ".") // the plan and its secret, without the message's number
-	stop, asked := o.stops.Load([2]string{b.Name, sharedID})
-	if !asked {
+	copyID, _ := a.Stamp[broker.HeaderReplayID].(string)
+	sharedID, _, _ := strings.Cut(copyID, ".") // the plan and its secret, without the message's number
+	stop, hasTried := o.stopFuncs.Load([2]string{b.Name, sharedID})
+	if !hasTried {
 		var err error
 		stop, err = watcher.Watch(context.WithoutCancel(ctx), sharedID, o.add)
 		o.lastErrors.Store(b.Name, err)
@@ -53,18 +53,20 @@ func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, 
 			stop = nil
 			logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
 		}
-		o.stops.Store([2]string{b.Name, sharedID}, stop)
+		o.stopFuncs.Store([2]string{b.Name, sharedID}, stop)
 	}
 	if stop != nil {
 		a.Stamp[broker.HeaderReplayID] = sharedID
-		a.Stamp[broker.HeaderWatched] = ownID
+		a.Stamp[broker.HeaderWatched] = copyID
 	}
 }
 
 func (o *mirrorOutcomes) add(n broker.News) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.pending) < MaxPlan { // a watcher's callback must not block, so any further report is dropped
+	// There is room for as many reports as a plan can have messages. A watcher's callback must not block, so any
+	// further report is dropped.
+	if len(o.pending) < MaxPlan {
 		o.pending = append(o.pending, n)
 	}
 }
@@ -92,7 +94,7 @@ func (o *mirrorOutcomes) record(ctx context.Context, m *Mirror) {
 }
 
 func (o *mirrorOutcomes) close() {
-	for _, stop := range o.stops.Range {
+	for _, stop := range o.stopFuncs.Range {
 		if stop, watching := stop.(func()); watching {
 			stop()
 		}
@@ -102,8 +104,8 @@ func (o *mirrorOutcomes) close() {
 // copyID returns the replay id that names this copy alone, or "" if it has none. The copy of a mirror's plan has it in
 // a header of its own: see [mirrorOutcomes].
 func (m *parsedMessage) copyID() string {
-	if own, _ := m.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(own, m.entry.ReplayID+".") {
-		return own
+	if watchedID, _ := m.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(watchedID, m.entry.ReplayID+".") {
+		return watchedID
 	}
 	return m.entry.ReplayID
 }

@@ -70,7 +70,8 @@ func (ms *mirrorSender) batchSize(executor *planExecutor, p *planRecord) (int, t
 	return int(max(0, allowed)), pollInterval
 }
 
-// scanSize returns the most messages for one scan of a queue. That is many, because each scan is expensive.
+// scanSize returns the most messages for one scan of a queue. Each scan is expensive, so that is usually a tenth of the
+// plan, and at least a full batch.
 func scanSize(p *planRecord) int64 {
 	size := max(p.Total/10, int64(batchLimits.Messages))
 	switch {
@@ -137,7 +138,7 @@ func (ms *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *res
 		}
 	}
 	for brokerName, checker := range bp.checkers {
-		for queue := range bp.CopiesIn {
+		for queue := range bp.CopiesIn { // the queues that may have duplicates of the plan's messages
 			const consent = false // to side effects of browsing that queue
 			checker.Selected(queue, consent)
 		}

@@ -17,7 +17,7 @@ import (
 
 // planScan is one scan of a queue. It looks for the originals of a plan's batch, and has the driver replay or drop
 // each. The driver removes a replayed message once its copy is confirmed. The scan recognises a message by its digest:
-// see [identify]. Equal messages have the same digest, so several items of the batch may share one.
+// see [withScanDigest]. Equal messages have the same digest, so several items of the batch may share one.
 type planScan struct {
 	sender  *mirrorSender
 	queue   *mirroredQueue
@@ -37,7 +37,7 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
 	driver := q.driver
-	if s.replacesMessages() {
+	if s.sendsOtherVersions() {
 		driver = sift.EditingSifter{Sifter: driver}
 	}
 	result, err := driver.Sift(ctx, q.queue, broker.SiftOptions{Failed: s.recordFailure, Paced: s.plan.Rate > 0}, s.pick)
@@ -77,7 +77,7 @@ func (s *planScan) setOutcomes(items map[string][]int, outcome error) {
 
 // pick tells the driver what to do with one message of the scan. The zero action leaves it in the queue.
 func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
-	digest := identify(m).digest
+	digest := withScanDigest(m).digest
 	indexes := s.wanted[digest]
 	s.stopped = len(s.wanted) == 0 || s.plan.halted.Load()
 	if !s.stopped && len(indexes) > 0 {
@@ -117,7 +117,9 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 	return action, nil
 }
 
-func (s *planScan) replacesMessages() bool { return s.plan.edits() || s.plan.FromOriginals > 0 }
+// sendsOtherVersions reports whether the plan may send something other than the message in the queue: an edited
+// version, or the original of an edited copy.
+func (s *planScan) sendsOtherVersions() bool { return s.plan.edits() || s.plan.FromOriginals > 0 }
 
 // editable returns m, or a copy of it if the plan has an [Edit]. An edit works in place, but the scan still needs the
 // original.
@@ -126,6 +128,7 @@ func (s *planScan) editable(m *broker.Stored) *broker.Stored {
 		return m
 	}
 	copied := *m
+	// The same body, and a copy of the headers.
 	copied.Message = content.Edited(m.Message, m.Message.Body, map[string]any{})
 	maps.Copy(copied.Message.Headers, m.Message.Headers)
 	return &copied
@@ -135,7 +138,7 @@ func (s *planScan) editable(m *broker.Stored) *broker.Stored {
 // on the copy if the target's consumer uses Holdfast. That is known if Holdfast has parked m, or another message of the
 // same target.
 func (s *planScan) prepareCopy(ctx context.Context, item planItem, m, toSend *broker.Stored, action broker.Action) {
-	if s.replacesMessages() {
+	if s.sendsOtherVersions() {
 		m.Message = toSend.Message
 	}
 	if s.plan.Kind != Replay {
@@ -150,7 +153,7 @@ func (s *planScan) prepareCopy(ctx context.Context, item planItem, m, toSend *br
 // recordFailure is called by the driver for a picked message that it could not move.
 func (s *planScan) recordFailure(m *broker.Stored, err error) {
 	s.checker.Failed(m)
-	digest := identify(m).digest
+	digest := withScanDigest(m).digest
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if indexes := s.picked[digest]; len(indexes) > 0 {

@@ -68,14 +68,14 @@ func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
 	if time.Now().After(state.watchUntil) {
 		return
 	}
-	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
+	described, err := readcost.Inspect(ctx, q.driver, q.queue)
 	if err != nil {
 		return
 	}
-	if sideEffect, _ := state.source.sideEffect(ctx, depth); sideEffect != "" {
+	if sideEffect, _ := state.source.sideEffect(ctx, described); sideEffect != "" {
 		return
 	}
-	if depth.Messages != state.Messages || depth.Approximate || state.failed {
+	if described.Messages != state.Messages || described.Approximate || state.failed {
 		q.refresh(ctx, readRequest{})
 	}
 	if q.snapshot().failed {
@@ -93,31 +93,31 @@ func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text st
 	if s.Parked {
 		kind = readcost.OwnQueue
 	}
-	var all []string
+	var effects []string
 	if q.Consumers > 0 && !s.Parked {
-		all = append(all, "somebody consumes it, and browsing takes its messages away for a moment")
+		effects = append(effects, "somebody consumes it, and browsing takes its messages away for a moment")
 		needsConsent = true
 	}
 	cost := q.Cost(ctx, kind)
 	switch {
 	case s.Free: // the driver's cost does not apply: see [MirrorSource].Free
 	case cost.NeedsConsent():
-		all = append(all, cost.WithRemedy(cost.Warning()))
+		effects = append(effects, cost.WithRemedy(cost.Warning()))
 		needsConsent = true
 	case cost.Warning() != "":
-		all = append(all, cost.Warning())
+		effects = append(effects, cost.Warning())
 	case cost.Effect != "" && q.Approximate: // on a broker that counts only approximately, each scan is slow
-		all = append(all, cost.Effect)
+		effects = append(effects, cost.Effect)
 	}
-	return strings.Join(all, "; "), needsConsent
+	return strings.Join(effects, "; "), needsConsent
 }
 
 // sideEffectKey names the setting that has a queue's side effect, for the plans that would scan it.
 func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
 
-// identify returns m with a digest that is the same in every scan. The digest leaves out what a scan may change, such
-// as the broker's delivery counts. Messages with equal digests are interchangeable.
-func identify(m *broker.Stored) incomingMessage {
+// withScanDigest returns m with a digest that is the same in every scan. The digest leaves out what a scan may change,
+// such as the broker's delivery counts. Messages with equal digests are interchangeable.
+func withScanDigest(m *broker.Stored) incomingMessage {
 	stable := *m
 	message := *m.Message
 	message.Headers = maps.Clone(message.Headers)
@@ -134,16 +134,16 @@ func identify(m *broker.Stored) incomingMessage {
 	return in
 }
 
-// mirrorRoom is how much one read may copy.
-type mirrorRoom struct{ messages, bytes int }
+// readAllowance is how much one read may copy.
+type readAllowance struct{ messages, bytes int }
 
 // roomFor returns how much a read of q may copy. Only the long-lived mirror of [Server.NewMirror] has limits, which all
 // its queues share.
-func (m *Mirror) roomFor(q *mirroredQueue) mirrorRoom {
+func (m *Mirror) roomFor(q *mirroredQueue) readAllowance {
 	if !m.unattended {
-		return mirrorRoom{math.MaxInt, math.MaxInt}
+		return readAllowance{math.MaxInt, math.MaxInt}
 	}
-	room := mirrorRoom{maxCopiedMessages, maxCopiedBytes}
+	room := readAllowance{maxCopiedMessages, maxCopiedBytes}
 	for _, other := range m.allQueues() {
 		if s := other.snapshot(); other != q {
 			room.messages -= s.Read

@@ -45,19 +45,19 @@ func (q *mirroredQueue) refresh(ctx context.Context, request readRequest) {
 
 // read brings the copy of the queue up to date with one scan, unless that needs a consent which the request lacks.
 func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
-	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
+	described, err := readcost.Inspect(ctx, q.driver, q.queue)
 	if err != nil && !errors.Is(err, broker.ErrMissing) { // a deleted queue is empty
 		return err
 	}
 	source := q.snapshot().source
 	unavailable := 0 // the messages that other clients have, or that the broker delays
 	if !request.statisticsDue.IsZero() {
-		unavailable, _ = depth.Hidden(ctx, request.statisticsDue)
+		unavailable, _ = described.Hidden(ctx, request.statisticsDue)
 	}
-	sideEffect, needsConsent := source.sideEffect(ctx, depth)
-	skip := needsConsent && !depth.Empty() && !request.consent
+	sideEffect, needsConsent := source.sideEffect(ctx, described)
+	skip := needsConsent && !described.Empty() && !request.consent
 	q.update(func(s *mirrorState) {
-		s.Messages = depth.Messages + unavailable
+		s.Messages = described.Messages + unavailable
 		s.Newer = 0
 		s.SideEffect = sideEffect
 		s.NeedsConsent = skip
@@ -67,7 +67,7 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	r := &mirrorRead{
 		mirroredQueue: q,
 		check:         source.Check,
-		unseen:        map[string][]int64{},
+		unmetCopies:   map[string][]int64{},
 		began:         time.Now().UTC(),
 		unavailable:   unavailable,
 		room:          q.mirror.roomFor(q),
@@ -75,21 +75,23 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	if err := r.begin(ctx, sideEffect); err != nil || skip {
 		return err
 	}
-	estimate := sift.Estimate{Messages: depth.Messages}
-	if depth.Approximate {
-		depth.Messages = 0 // this becomes the scan's limit, and an approximate count must not end it early
+	// The estimate reports a scan that meets fewer messages than were counted, unless the driver knows that it missed
+	// none.
+	estimate := sift.Estimate{Messages: described.Messages}
+	if described.Approximate {
+		described.Messages = 0 // this becomes the scan's limit, and an approximate count must not end it early
 	}
-	if !depth.Empty() {
+	if !described.Empty() {
 		ctx := readcost.WithSession(ctx)
-		const rereads = false
-		endSession := readcost.Begin(ctx, rereads)
-		result, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages, Exhaustive: estimate.Dismiss}, r.add)
+		const mayScanTwice = false
+		endSession := readcost.Begin(ctx, mayScanTwice)
+		result, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: described.Messages, Exhaustive: estimate.Dismiss}, r.add)
 		warnings, lossErr := endSession() // gives the messages back to the broker
 		if err != nil {
 			return err
 		}
 		q.update(func(s *mirrorState) {
-			s.Messages = max(depth.Messages, r.seen) + unavailable
+			s.Messages = max(described.Messages, r.seen) + unavailable
 			s.Problem = estimate.Incomplete(result)
 			s.SideEffect = strings.TrimSuffix(strings.Join(append(warnings, sideEffect), "; "), "; ")
 		})
@@ -100,27 +102,27 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 			return errors.Join(lossErr, r.flush(ctx))
 		}
 	}
-	return r.finish(ctx, depth.Depth)
+	return r.finish(ctx, described.Depth)
 }
 
 // mirrorRead is one scan that brings the copy of a queue up to date. It stores the messages that are new, and at its
 // end removes the copies of those that it has not met.
 type mirrorRead struct {
 	*mirroredQueue
-	check  func(*broker.Stored) error // see [MirrorSource].Check
-	began  time.Time
-	unseen map[string][]int64 // the numbers of the waiting copies that the scan has not met yet, by digest
-	batch  []incomingMessage  // new messages that are not stored yet
-	rule   sensitive.Rule     // which messages are secret: sensitive_keys, with the other spellings of its queues
+	check       func(*broker.Stored) error // see [MirrorSource].Check
+	began       time.Time
+	unmetCopies map[string][]int64 // the numbers of the waiting copies that the scan has not met yet, by digest
+	batch       []incomingMessage  // new messages that are not stored yet
+	rule        sensitive.Rule     // which messages are secret: sensitive_keys, with the other spellings of its queues
 
 	batchBytes int
 
-	seen        int // the messages that it has met, except unrecorded ones; one in several parts counts for each
+	seen        int // the messages that it has met, except live work; one in several parts counts for each
 	secrets     int // those of seen that it has left out, because they match sensitive_keys
-	unrecorded  int // those that it has left out, because they record no failure and may be live work
+	liveWork    int // those that it has left out, because they record no failure and may be live work
 	unavailable int // those that it cannot meet, because another client has them or the broker delays them
 
-	room  mirrorRoom
+	room  readAllowance
 	bytes int  // of the messages seen
 	full  bool // it has run out of room
 }
@@ -130,14 +132,14 @@ func (r *mirrorRead) begin(ctx context.Context, sideEffect string) error {
 	return r.db.write(ctx, "listing copies", func(t *tx) error {
 		t.SaveSettingText(sideEffectKey(r.queueID), sideEffect)
 		r.rule = secretnames.Widen(ctx, secretRule(t), r.driver)
-		if r.snapshot().ReadAt.IsZero() {
+		if r.snapshot().ReadAt.IsZero() { // this is the first read, so there are no copies
 			return nil
 		}
 		var seq int64
 		var digest []byte
 		t.Each(`SELECT seq, digest FROM {messages} m WHERE place = $1
 			AND NOT EXISTS (SELECT 1 FROM {states} s WHERE s.seq = m.seq AND s.state <> 'waiting') ORDER BY seq`,
-			sqlArgs{r.queueID}, sqlArgs{&seq, &digest}, func() { r.unseen[string(digest)] = append(r.unseen[string(digest)], seq) })
+			sqlArgs{r.queueID}, sqlArgs{&seq, &digest}, func() { r.unmetCopies[string(digest)] = append(r.unmetCopies[string(digest)], seq) })
 		return nil
 	})
 }
@@ -148,7 +150,7 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 	if r.check != nil {
 		err := r.check(m)
 		if _, live := errors.AsType[*queues.LiveWorkError](err); live {
-			return r.skipUnrecorded(), nil
+			return r.skipLiveWork(), nil
 		}
 		if err != nil {
 			return keep, err
@@ -159,11 +161,11 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 	if r.full {
 		return broker.Action{Verb: broker.VerbStop}, nil
 	}
-	r.seen += 1 + m.MoreParts
+	r.seen += 1 + m.MoreParts // the broker counts each part of a message that was sent in several
 	r.bytes += size
-	incoming := identify(m)
-	if seqs := r.unseen[incoming.digest]; len(seqs) > 0 { // the store has its copy already
-		r.unseen[incoming.digest] = seqs[1:]
+	incoming := withScanDigest(m)
+	if seqs := r.unmetCopies[incoming.digest]; len(seqs) > 0 { // the store has its copy already
+		r.unmetCopies[incoming.digest] = seqs[1:]
 		return keep, nil
 	}
 	incoming.envelope = envelope.Append(nil, m)
@@ -175,11 +177,11 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 	return keep, err
 }
 
-// skipUnrecorded leaves out a message that has no record of a failure, and so may be live work. It ends the scan once
+// skipLiveWork leaves out a message that has no record of a failure, and so may be live work. It ends the scan once
 // these outnumber the others by a batch, so that a long backlog of live work is not read to its end.
-func (r *mirrorRead) skipUnrecorded() broker.Action {
-	r.unrecorded++
-	if r.unrecorded > r.seen+batchLimits.Messages {
+func (r *mirrorRead) skipLiveWork() broker.Action {
+	r.liveWork++
+	if r.liveWork > r.seen+batchLimits.Messages {
 		return broker.Action{Verb: broker.VerbStop}
 	}
 	return broker.Action{}
@@ -217,7 +219,7 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 	r.batchBytes = 0
 	r.update(func(s *mirrorState) {
 		s.Read = r.seen - r.secrets
-		s.Live = r.unrecorded
+		s.Live = r.liveWork
 		s.ReadAt = r.began
 		s.bytes = r.bytes
 	})
@@ -234,7 +236,7 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 		switch {
 		case r.full:
 			s.Problem = "serve has no room for a copy of the rest: holdfast parked and holdfast replay work on any number"
-		case r.unrecorded > 0:
+		case r.liveWork > 0:
 			s.Problem = "it seems to have live work: messages with no record of a failure are left out. If they have failed, list the queue under unchecked_dead_letters"
 		case r.unavailable > 0:
 			s.Problem = "another client has " + textfmt.Count(r.unavailable, "message") + " of this queue, or the broker delays them: refresh later"
@@ -244,7 +246,7 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 			s.Problem = "messages that match sensitive_keys are left out"
 		}
 	})
-	gone := slices.Concat(slices.Collect(maps.Values(r.unseen))...)
+	gone := slices.Concat(slices.Collect(maps.Values(r.unmetCopies))...)
 	for seqs := range slices.Chunk(gone, batchLimits.Messages) {
 		if err := r.db.write(ctx, "removing copies", func(t *tx) error {
 			removeCopies(t, seqs)
@@ -259,11 +261,11 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 // removeCopies removes the copies of messages that have left their queue. It keeps those that an open plan has
 // selected, or that a plan has dealt with, because the plan reports on them.
 func removeCopies(t *tx, candidates []int64) {
-	taken := owningPlans(t, candidates)
+	planOf := owningPlans(t, candidates)
 	change := bucketCounts{}
 	var seqs []int64
 	for _, m := range loadStates(t, candidates) {
-		if m.state == Waiting && taken[m.seq] == nil {
+		if m.state == Waiting && planOf[m.seq] == nil {
 			seqs = append(seqs, m.seq)
 			change[m.stateBucket]--
 		}

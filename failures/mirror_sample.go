@@ -32,16 +32,16 @@ func (m *Mirror) ReadIfHarmless(ctx context.Context, brokerName string, queues [
 }
 
 // sampleErrors returns the most frequent error among the newest dead letters of an incident, for its notification.
-// newest is how many to look at. If ctx ends, it returns nothing, and the read goes on.
-func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, newest int64) (sample errorSample) {
+// sampleSize is how many to look at. If ctx ends, it returns nothing, and the read goes on.
+func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, sampleSize int64) (sample errorSample) {
 	queueIDs := m.awaitSample(ctx, sampleRequest{brokerName: e.Sources[0].Broker, queues: e.DeadLetterQueues})
 	if len(queueIDs) == 0 {
 		return sample
 	}
 	_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // if this fails, the alarm names no error
-		if group, isMain := newestGroup(t, queueIDs, e, newest); group != "" {
+		if group, isAtLeastHalf := mostFrequentRecentGroup(t, queueIDs, e, sampleSize); group != "" {
 			t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
-			sample.isMain = isMain
+			sample.isAtLeastHalf = isAtLeastHalf
 		}
 		return nil
 	})
@@ -111,14 +111,14 @@ func (q *mirroredQueue) wasJustRead() bool {
 	return time.Since(s.ReadAt) <= deadLetterTitleTimeout && s.Problem == "" && !s.NeedsConsent
 }
 
-// newestGroup returns the most frequent group among the newest waiting messages of some queues, and whether at least
-// half of them have it. For a team's incident it does not count the messages of other teams, which a shared queue may
-// have.
-func newestGroup(t *tx, queueIDs []int64, e *incident.Entry, newest int64) (id string, isMain bool) {
+// mostFrequentRecentGroup returns the most frequent group among the newest waiting messages of some queues, and whether
+// at least half of them have it. For a team's incident it does not count the messages of other teams, which a shared
+// queue may have.
+func mostFrequentRecentGroup(t *tx, queueIDs []int64, e *incident.Entry, sampleSize int64) (id string, isAtLeastHalf bool) {
 	var groups, queues []string
 	var group, queue string
 	t.Each(`SELECT g.root, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id
-		WHERE b.place = ANY($1) AND s.state = 'waiting' ORDER BY s.seq DESC LIMIT $2`, sqlArgs{queueIDs, newest}, sqlArgs{&group, &queue}, func() {
+		WHERE b.place = ANY($1) AND s.state = 'waiting' ORDER BY s.seq DESC LIMIT $2`, sqlArgs{queueIDs, sampleSize}, sqlArgs{&group, &queue}, func() {
 		groups = append(groups, group)
 		queues = append(queues, queue)
 	})

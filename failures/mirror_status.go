@@ -44,7 +44,7 @@ type MirrorQueue struct {
 func (m *Mirror) Status() MirrorStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := MirrorStatus{Reading: m.pending > 0, Problem: m.problem}
+	s := MirrorStatus{Reading: m.pendingRefreshes > 0, Problem: m.problem}
 	for _, c := range m.brokers {
 		if c.Unread != nil {
 			s.Unread = append(s.Unread, c.Unread()...)

@@ -13,9 +13,9 @@ import (
 // again, where that is harmless.
 
 const (
-	// A mirror counts its queues every recountInterval, until visitLasts after a visit.
+	// A mirror counts its queues every recountInterval, until visitDuration after a visit.
 	recountInterval = 10 * time.Second
-	visitLasts      = 30 * time.Second
+	visitDuration   = 30 * time.Second
 	maxRecounted    = 200 // queues in one round
 
 	// rereadPause is the least time between the reads of a queue for an open page, because each read hides messages
@@ -23,9 +23,9 @@ const (
 	rereadPause = time.Minute
 
 	// These bound the mirror of [Server.NewMirror].
-	maxUnattended     = 10_000    // messages in a queue that it reads without a person's request
-	maxCopiedMessages = 100_000   // in all its queues together
-	maxCopiedBytes    = 256 << 20 // likewise
+	maxUnattendedMessages = 10_000    // messages in a queue that it reads without a person's request
+	maxCopiedMessages     = 100_000   // in all its queues together
+	maxCopiedBytes        = 256 << 20 // likewise
 )
 
 // NewMirror returns a mirror, and its temporary store, for failure queues whose messages the server leaves on the
@@ -71,7 +71,9 @@ func (p Policy) forMirror() *Policy {
 // block.
 func (m *Mirror) Visit() { m.visitedAt.Store(time.Now().Unix()) }
 
-func (m *Mirror) isVisited() bool { return time.Since(time.Unix(m.visitedAt.Load(), 0)) < visitLasts }
+func (m *Mirror) isVisited() bool {
+	return time.Since(time.Unix(m.visitedAt.Load(), 0)) < visitDuration
+}
 
 // recount counts the queues to find out which copies are outdated, beginning with the one that was counted longest ago.
 // An unattended mirror also renews those copies, where that is harmless.
@@ -111,13 +113,13 @@ func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, co
 	if err != nil {
 		return described, false
 	}
-	q.noteCount(ctx, described)
+	q.recordCount(ctx, described)
 	return described, true
 }
 
-// noteCount records how many messages are newer than the copy. If the copy has just become outdated, or there is none
+// recordCount records how many messages are newer than the copy. If the copy has just become outdated, or there is none
 // yet, it also records what a read would cost.
-func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue) {
+func (q *mirroredQueue) recordCount(ctx context.Context, described readcost.Queue) {
 	before := q.snapshot()
 	count := described.Messages
 	// Some brokers cannot count without taking messages, so the server's count may be the better one.
@@ -154,7 +156,7 @@ func (q *mirroredQueue) readUnattended(ctx context.Context, described readcost.Q
 	if !q.mirror.unattended || q.snapshot().mayHaveLiveWork() {
 		return
 	}
-	isSmall := described.Messages <= maxUnattended && !described.Approximate
+	isSmall := described.Messages <= maxUnattendedMessages && !described.Approximate
 	if isSmall && described.AllowsSample(ctx) {
 		q.refresh(ctx, readRequest{})
 	}

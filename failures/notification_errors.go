@@ -34,16 +34,16 @@ const (
 // errorSample is the most frequent error of some messages. It is zero if they could not be read.
 type errorSample struct {
 	incident.MainError
-	isMain bool // at least half of them have it
+	isAtLeastHalf bool // at least half of them have it
 }
 
 // mostFrequent returns the key with the highest count, or "", and whether it has at least half of the total.
-func mostFrequent(counts map[string]int64) (first string, isMain bool) {
+func mostFrequent(counts map[string]int64) (first string, isAtLeastHalf bool) {
 	var all int64
 	for _, n := range counts {
 		all += n
 	}
-	first = cmp.Or(textfmt.LargestFirst(counts)...)
+	first = cmp.Or(textfmt.LargestFirst(counts)...) // the first key that is not empty
 	return first, all > 0 && 2*counts[first] >= all
 }
 
@@ -54,15 +54,15 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 	if len(questions) == 0 {
 		return nil
 	}
-	reading, cancel := context.WithTimeout(ctx, deadLetterTitleTimeout)
+	readCtx, cancel := context.WithTimeout(ctx, deadLetterTitleTimeout)
 	defer cancel()
 	var answers []incident.MainError
 	for _, q := range questions {
-		if reading.Err() != nil { // the remaining questions come again after the next poll
+		if readCtx.Err() != nil { // the remaining questions come again after the next poll
 			break
 		}
-		sample := w.texts.sampleErrors(reading, q.Of, q.Kind, q.Of.FailuresOf(q.Kind).Unread())
-		if !sample.isMain {
+		sample := w.texts.sampleErrors(readCtx, q.Of, q.Kind, q.Of.FailuresOf(q.Kind).Unread())
+		if !sample.isAtLeastHalf {
 			sample = errorSample{}
 		}
 		answers = append(answers, sample.MainError)
@@ -76,14 +76,14 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 }
 
 // sampleErrors returns the most frequent error of an incident's held messages if kind is [incident.Held]. For any other
-// kind, such as [incident.Untaken], it returns that of the newest dead letters, and newest says how many to read. Those
-// are in the store, unless the incident names DeadLetterQueues. Then they stay on the broker, and can only be read if
-// the server has a mirror.
-func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry, kind string, newest int64) (sample errorSample) {
-	newest = min(max(newest, 1), maxSampledDeadLetters)
+// kind, such as [incident.Untaken], it returns that of the newest sampleSize dead letters. Those are in the store,
+// unless the incident names DeadLetterQueues. Then they stay on the broker, and can only be read if the server has a
+// mirror.
+func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry, kind string, sampleSize int64) (sample errorSample) {
+	sampleSize = min(max(sampleSize, 1), maxSampledDeadLetters)
 	areOnBroker := len(e.DeadLetterQueues) > 0
 	if kind != incident.Held && nt.mirror != nil && areOnBroker {
-		return nt.mirror.sampleErrors(ctx, e, newest)
+		return nt.mirror.sampleErrors(ctx, e, sampleSize)
 	}
 	var rules redact.Rules
 	var secrets sensitive.Rule
@@ -91,7 +91,7 @@ func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry
 		rules = loadPolicy(t).Hide.rules()
 		secrets = secretRule(t)
 		if kind != incident.Held && !areOnBroker {
-			sample = sampleStoredErrors(t, e, newest)
+			sample = sampleStoredErrors(t, e, sampleSize)
 		}
 		return nil
 	})
@@ -103,28 +103,28 @@ func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry
 
 // sampleStoredErrors returns the most frequent group among the newest waiting messages of an incident's queue. It asks
 // each [bin] with a recent failure for its newest messages, which an index has in order.
-func sampleStoredErrors(t *tx, e *incident.Entry, newest int64) (sample errorSample) {
+func sampleStoredErrors(t *tx, e *incident.Entry, sampleSize int64) (sample errorSample) {
 	source := e.Sources[0]
 	groupOfBin := map[int64]string{}
 	var bin int64
 	var group string
 	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {places} p ON p.id = b.place JOIN {groups} g ON g.id = b.group_id
 		WHERE p.broker = $1 AND b.queue = $2 AND b.last_at > $3 ORDER BY b.last_at DESC LIMIT $4`,
-		sqlArgs{source.Broker, source.Queue, microsOf(t.Now.Add(-recentFailure)), newest}, sqlArgs{&bin, &group}, func() { groupOfBin[bin] = group })
+		sqlArgs{source.Broker, source.Queue, microsOf(t.Now.Add(-recentFailure)), sampleSize}, sqlArgs{&bin, &group}, func() { groupOfBin[bin] = group })
 	groupOfMessage := map[int64]string{}
 	var seqs []int64
 	for bin, group := range groupOfBin {
-		for _, seq := range queryColumn[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = 'waiting' ORDER BY -seq LIMIT $2`, bin, newest) {
+		for _, seq := range queryColumn[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = 'waiting' ORDER BY -seq LIMIT $2`, bin, sampleSize) {
 			groupOfMessage[seq] = group
 			seqs = append(seqs, seq)
 		}
 	}
 	slices.Sort(seqs)
 	counts := map[string]int64{}
-	for _, seq := range seqs[max(len(seqs)-int(newest), 0):] {
+	for _, seq := range seqs[max(len(seqs)-int(sampleSize), 0):] {
 		counts[groupOfMessage[seq]]++
 	}
-	sample.Group, sample.isMain = mostFrequent(counts)
+	sample.Group, sample.isAtLeastHalf = mostFrequent(counts)
 	if sample.Group != "" {
 		t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, sample.Group) })
 	}
@@ -151,7 +151,7 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 		if moves.IsSecret(secrets, m) {
 			return sensitive.HiddenError
 		}
-		return fingerprint.ShortTitle(plainTitle(sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)))
+		return fingerprint.ShortTitle(spellOutLiteralError(sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)))
 	}
 	hold := driver.HoldPlace(source.Queue)
 	holds := contents.HoldsOf(driver)
@@ -185,16 +185,17 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 		return nil
 	})
 	if len(failed) > 0 {
-		sample.Title, sample.isMain = mostFrequent(failed)
+		sample.Title, sample.isAtLeastHalf = mostFrequent(failed)
 		return sample
 	}
-	sample.Title, sample.isMain = mostFrequent(postponed)
+	sample.Title, sample.isAtLeastHalf = mostFrequent(postponed)
 	if sample.Title != "" {
 		return sample
 	}
-	// The hold shows nothing. Postponed messages may also wait in the queue's delay queues.
+	// The hold shows nothing. Postponed messages may also wait in the queue's delay queues, which refused.Finder
+	// searches.
 	if found, _ := new(refused.Finder).Find(ctx, driver, source.Queue, nil); found.Example != nil {
-		return errorSample{MainError: incident.MainError{Title: titleOf(found.Example)}, isMain: true}
+		return errorSample{MainError: incident.MainError{Title: titleOf(found.Example)}, isAtLeastHalf: true}
 	}
 	return sample
 }
@@ -205,30 +206,30 @@ const (
 	deadLetterTitleTimeout = 10 * time.Second
 )
 
-// addDeadLetterErrors fills errs, which is parallel to due, with the errors of dead letters.
-func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []announcement, errs []incident.MainError) {
+// addDeadLetterErrors fills mainErrors, which is parallel to due, with the errors of dead letters.
+func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []announcement, mainErrors []incident.MainError) {
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTitleTimeout)
 	defer cancel()
 	for i, a := range due {
-		isAlarmWithoutError := !a.OfFailures && !a.Told.Over && errs[i].Title == ""
+		isAlarmWithoutError := !a.OfFailures && !a.Told.Over && mainErrors[i].Title == ""
 		switch {
 		case a.OfFailures && a.Kind == incident.Untaken: // it announces dead letters that have come during an open alarm
-			errs[i] = nt.sampleErrors(ctx, a.of, a.Kind, a.of.Wave.Sample).MainError
-		case isAlarmWithoutError && len(a.of.DeadLetterQueues) > 0:
-			errs[i].Title = nt.sampleErrors(ctx, a.of, incident.Untaken, a.of.Wave.Count).Title
+			mainErrors[i] = nt.sampleErrors(ctx, a.entry, a.Kind, a.entry.Wave.Sample).MainError
+		case isAlarmWithoutError && len(a.entry.DeadLetterQueues) > 0:
+			mainErrors[i].Title = nt.sampleErrors(ctx, a.entry, incident.Untaken, a.entry.Wave.Count).Title
 		}
 	}
 }
 
-// addHeldErrors fills errs, which is parallel to due, with the errors of held messages. If a hold cannot be read, the
-// error that errs already has stays.
-func (nt *notificationTexts) addHeldErrors(ctx context.Context, due []announcement, errs []incident.MainError) {
+// addHeldErrors fills mainErrors, which is parallel to due, with the errors of held messages. If a hold cannot be read,
+// the error that mainErrors already has stays.
+func (nt *notificationTexts) addHeldErrors(ctx context.Context, due []announcement, mainErrors []incident.MainError) {
 	ctx, cancel := context.WithTimeout(ctx, heldTitleTimeout)
 	defer cancel()
 	for i, a := range due {
-		failsWithoutError := a.Kind == incident.Failing && errs[i].Title == ""
+		failsWithoutError := a.Kind == incident.Failing && mainErrors[i].Title == ""
 		if a.Kind == incident.Held || failsWithoutError {
-			errs[i].Title = cmp.Or(nt.sampleErrors(ctx, a.of, incident.Held, 0).Title, errs[i].Title)
+			mainErrors[i].Title = cmp.Or(nt.sampleErrors(ctx, a.entry, incident.Held, 0).Title, mainErrors[i].Title)
 		}
 	}
 }

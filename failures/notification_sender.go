@@ -61,9 +61,11 @@ func (s *notificationSender) concerns(e *incident.Entry) bool {
 	return s.hears(e.Team)
 }
 
-// subscribe adds the receiver to the open incidents that concern it. An incident's Told records what each receiver has
-// been sent. If record shows that a server of an earlier release has sent the alarm, subscribe notes it there. It does
-// not if the list still has an ended incident of the same subject.
+// subscribe adds the receiver to the open incidents that concern it, by an entry in Told, where an incident records
+// what each receiver has been sent.
+//
+// A server of an earlier release notes its alarms only in record. subscribe copies such a note into Told, so that the
+// alarm is not sent twice. It makes an exception while the list still has an ended incident with the same key.
 func (s *notificationSender) subscribe(list *incident.List, record notificationRecord) {
 	for key, e := range list.Open {
 		told := e.Told[s.key]
@@ -82,7 +84,7 @@ func (s *notificationSender) subscribe(list *incident.List, record notificationR
 // the incident's end.
 type announcement struct {
 	incident.Change
-	of *incident.Entry
+	entry *incident.Entry
 }
 
 // due returns what the receiver has not been sent yet. If a queue has moved to another team, the receiver still gets
@@ -175,12 +177,12 @@ func (s *notificationSender) recordSent(ctx context.Context, sent []announcement
 			byID[e.ID()] = e
 		}
 		for _, a := range sent {
-			if e := byID[a.of.ID()]; e != nil {
-				delete(record.Sent, e.Told[s.key].Event)
+			if e := byID[a.entry.ID()]; e != nil {
+				delete(record.Sent, e.Told[s.key].Event) // the incident's previous event, which this one replaces
 				e.Tell(s.key, a.Told)
-				e.NoteNamed(titles[a.ID])
+				e.NoteNamed(titles[a.ID]) // the incident remembers the errors that its notifications have named
 			}
-			isAlarmFromStore := !a.Told.Over && !a.of.OfQueue() && a.of.Kind != incident.WebhookFailing
+			isAlarmFromStore := !a.Told.Over && !a.entry.OfQueue() && a.entry.Kind != incident.WebhookFailing
 			if isAlarmFromStore { // so that a server of an earlier release does not send it too
 				record.Sent[a.Told.Event] = now
 			}
@@ -198,13 +200,13 @@ func withTeam(logger *slog.Logger, team string) *slog.Logger {
 // interleaveTeams puts the first notification of each team first, then the second of each, and so on. So no team waits
 // behind another's flood.
 func interleaveTeams(due []announcement) []announcement {
-	counts := map[string]int{}      // by team
-	turns := map[announcement]int{} // the position of each among those of its team
+	counts := map[string]int{}          // by team
+	positions := map[announcement]int{} // the position of each among those of its team
 	for _, a := range due {
-		counts[a.of.Team]++
-		turns[a] = counts[a.of.Team]
+		counts[a.entry.Team]++
+		positions[a] = counts[a.entry.Team]
 	}
-	return slices.SortedStableFunc(slices.Values(due), func(a, b announcement) int { return cmp.Compare(turns[a], turns[b]) })
+	return slices.SortedStableFunc(slices.Values(due), func(a, b announcement) int { return cmp.Compare(positions[a], positions[b]) })
 }
 
 type logNotifier struct{ logger *slog.Logger }

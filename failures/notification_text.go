@@ -32,19 +32,19 @@ type notificationTexts struct {
 
 // notifications returns a notification for each announcement. titles has, by the id of each, the error that it names.
 func (nt *notificationTexts) notifications(ctx context.Context, due []announcement) (all []Notification, titles map[string]string, err error) {
-	errs := make([]incident.MainError, len(due))
+	mainErrors := make([]incident.MainError, len(due))
 	var failedTexts []string
 	var secrets sensitive.Rule
 	err = nt.db.read(ctx, "reading titles", func(t *tx) error {
-		failedTexts = describeFailed(t, due)
+		failedTexts = failedCountTexts(t, due)
 		secrets = secretRule(t)
 		for i, a := range due {
 			if a.OfFailures { // it is about dead letters or held messages, whose error is read below
 				continue
 			}
-			errs[i].Group = a.of.Group
-			if group := titleGroup(t, a.of); group != "" {
-				t.asTeam(a.of.Team, func() { errs[i].Title = notifiedTitle(t, group) })
+			mainErrors[i].Group = a.entry.Group
+			if group := titleGroup(t, a.entry); group != "" {
+				t.asTeam(a.entry.Team, func() { mainErrors[i].Title = notifiedTitle(t, group) })
 			}
 		}
 		return nil
@@ -52,13 +52,13 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 	if err != nil {
 		return nil, nil, err
 	}
-	nt.addDeadLetterErrors(ctx, due, errs)
-	nt.addHeldErrors(ctx, due, errs)
+	nt.addDeadLetterErrors(ctx, due, mainErrors)
+	nt.addHeldErrors(ctx, due, mainErrors)
 	titles = map[string]string{}
 	all = make([]Notification, len(due))
 	for i, a := range due {
-		all[i] = nt.notification(a, errs[i], failedTexts[i])
-		titles[a.ID] = errs[i].Title
+		all[i] = nt.notification(a, mainErrors[i], failedTexts[i])
+		titles[a.ID] = mainErrors[i].Title
 	}
 	nt.adviseNoReplayOfSecrets(ctx, secrets, due, titles, all)
 	return all, titles, nil
@@ -75,9 +75,9 @@ func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule s
 	defer cancel()
 	for i, a := range due {
 		title := titles[a.ID]
-		wasSecretBefore := title == "" && a.of.NamedOnlySecrets() // without a new error, go by the earlier ones
+		wasSecretBefore := title == "" && a.entry.NamedOnlySecrets() // without a new error, go by the earlier ones
 		hasSecretError := incident.IsSecretTitle(title) || wasSecretBefore
-		isSecret, mayBeSecret := nt.coversQueue(ctx, rule, a.of)
+		isSecret, mayBeSecret := nt.isQueueSecret(ctx, rule, a.entry)
 		switch {
 		case hasSecretError, isSecret:
 			all[i].Text = incident.ForSecrets(all[i].Text)
@@ -87,9 +87,9 @@ func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule s
 	}
 }
 
-// coversQueue reports whether the rule makes all failed messages of an incident secret, because it names their queue or
-// dead-letter queue. mayCover is true if a name could not be looked up.
-func (nt *notificationTexts) coversQueue(ctx context.Context, rule sensitive.Rule, e *incident.Entry) (covers, mayCover bool) {
+// isQueueSecret reports whether the rule makes all failed messages of an incident secret, because it names their queue
+// or dead-letter queue. mayBeSecret is true if a name could not be looked up.
+func (nt *notificationTexts) isQueueSecret(ctx context.Context, rule sensitive.Rule, e *incident.Entry) (isSecret, mayBeSecret bool) {
 	if len(e.Sources) != 1 {
 		return false, false
 	}
@@ -111,10 +111,10 @@ func (nt *notificationTexts) coversQueue(ctx context.Context, rule sensitive.Rul
 // subject returns the incident to describe. An incident that is already announced may get a further notification about
 // its dead letters or held messages. The result then has the kind and the texts of those failures.
 func (a announcement) subject() incident.Incident {
-	subject := a.of.Incident
+	subject := a.entry.Incident
 	switch {
 	case a.OfFailures:
-		failures := a.of.FailuresOf(a.Kind)
+		failures := a.entry.FailuresOf(a.Kind)
 		subject.Kind = a.Kind
 		subject.Text = failures.Text
 		subject.Advice = failures.Advice
@@ -126,13 +126,13 @@ func (a announcement) subject() incident.Incident {
 	return subject
 }
 
-// describeFailed returns a text for each announcement, such as "The queue has 86 failed messages". It is the number
+// failedCountTexts returns a text for each announcement, such as "The queue has 86 failed messages". It is the number
 // that the queue's page and the commands show. The text is empty unless the announcement is an alarm about one queue's
 // failures.
-func describeFailed(t *tx, due []announcement) []string {
+func failedCountTexts(t *tx, due []announcement) []string {
 	texts := make([]string, len(due))
 	sources := sync.OnceValue(func() sourceRecords { return loadSources(t, t.Now) })
-	stored := sync.OnceValue(func() *contents.Kept {
+	storedCounts := sync.OnceValue(func() *contents.Kept {
 		kept := &contents.Kept{}
 		backlogs := loadBacklogs(t)
 		addOwners(t, backlogs)
@@ -152,22 +152,22 @@ func describeFailed(t *tx, due []announcement) []string {
 			continue
 		}
 		status, _ := queue.Judge(nil, t.Now)
-		stored().Count(&status)
-		texts[i] = failedSentences(subject, &status)
+		storedCounts().Count(&status) // sets the current number of failed messages in status
+		texts[i] = failedCountText(subject, &status)
 	}
 	return texts
 }
 
-// failedSentences says how many failed messages a queue has. It returns "" if that would add nothing to the text of the
+// failedCountText says how many failed messages a queue has. It returns "" if that would add nothing to the text of the
 // incident.
-func failedSentences(subject incident.Incident, status *queuestate.Status) string {
+func failedCountText(subject incident.Incident, status *queuestate.Status) string {
 	saidAlready := subject.OfGroup() && status.Failed == subject.Count && !status.FailedAtLeast
 	mayHaveNone := subject.MayBeLive && status.Failed < 0 // the count is unknown, and the messages may be live work
 	if status.Failed == 0 || saidAlready || mayHaveNone {
 		return ""
 	}
 	text := joinPresent(". ", "The queue has "+status.FailedMessages(), status.WhyUncounted())
-	for _, letters := range status.Unnamed {
+	for _, letters := range status.Unnamed { // dead letters that may be of this queue too, but are not in the total
 		text += ". " + sanitize(letters.String(), maxLine)
 	}
 	return text
@@ -188,33 +188,33 @@ func titleGroup(t *tx, e *incident.Entry) string {
 	return e.Group
 }
 
-// notification builds one notification. Its text has the form "LABEL site: queue on broker: error | details". failed
-// comes from [describeFailed].
-func (nt *notificationTexts) notification(a announcement, named incident.MainError, failed string) Notification {
+// notification builds one notification. Its text has the form "LABEL site: queue on broker: error | details".
+// failedCount comes from [failedCountTexts].
+func (nt *notificationTexts) notification(a announcement, mainError incident.MainError, failedCount string) Notification {
 	subject := a.subject()
 	n := Notification{
-		ID: a.ID, Kind: a.Kind, Incident: a.of.ID(), Site: nt.site, Group: named.Group, Plan: subject.Plan, Owner: subject.Owner, Team: subject.Team,
+		ID: a.ID, Kind: a.Kind, Incident: a.entry.ID(), Site: nt.site, Group: mainError.Group, Plan: subject.Plan, Owner: subject.Owner, Team: subject.Team,
 	}.about(sourcesOfIncident(&subject))
 	if nt.consoleURL != "" {
-		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + a.of.AlarmLink()
+		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + a.entry.AlarmLink()
 	}
 	where := sanitize(subject.Where(), maxName)
 	brokerIsBack := subject.Kind == incident.BrokerLost && a.Told.Over
 	if where != "" || brokerIsBack {
 		where = joinPresent(" on ", where, nt.shownBroker(n.Broker))
 	}
-	details := joinPresent(". ", subject.Summary(), failed, strings.Join(subject.Evidence, ". "), subject.Remedy())
-	if a.of.MayBeNormal && !a.OfFailures {
+	details := joinPresent(". ", subject.Summary(), failedCount, strings.Join(subject.Evidence, ". "), subject.Remedy())
+	if a.entry.MayBeNormal && !a.OfFailures {
 		details += ". " + allowHint
 	}
 	if a.Told.Over {
-		details = a.of.Ending()
+		details = a.entry.Ending()
 	}
 	// Sometimes only a queue's name suggests that its messages have failed. The label then says that this is a guess,
 	// unless an error was read in the queue.
-	isGuess := subject.MayBeLive && named.Title == ""
+	isGuess := subject.MayBeLive && mainError.Title == ""
 	label := incident.Incident{Kind: a.Kind, MayBeLive: isGuess}.Label()
-	n.Text = strings.ToUpper(label) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", named.Title, details))
+	n.Text = strings.ToUpper(label) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", mainError.Title, details))
 	return n
 }
 

@@ -60,7 +60,7 @@ func recoverReplayID(t *tx, failed *parsedMessage) string {
 	if !ok {
 		return ""
 	}
-	seqs, _ := lookUpTerms(t, []searchindex.Term{term}, failed.seq, allSegments)
+	seqs, _ := lookUpTerms(t, []searchindex.Term{term}, failed.seq, allSegments) // among the earlier messages
 	for _, m := range loadStates(t, seqs[:min(len(seqs), maxCandidateOriginals)]) {
 		if !oneOf(m.state, Sent, NoNews) {
 			continue
@@ -127,7 +127,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	byNewState := map[State][]messageState{}
 	releases := map[int]string{} // by target index
 	items := withStates(t, p.itemsAt(t, seqs))
-	lines := p.errorLines(t, items, bySeq)
+	errorLines := p.errorLines(t, items, bySeq)
 	for _, it := range items {
 		if !p.mayHaveSent(it) {
 			continue
@@ -137,7 +137,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		if to == "" || outcomePriority[to] < outcomePriority[it.message.state] {
 			continue
 		}
-		updated := it.withOutcome(report, lines[it.seq])
+		updated := it.withOutcome(report, errorLines[it.seq])
 		p.updateItem(t, it.planItem, updated)
 		if to != Done {
 			p.Trial.Error = updated.note

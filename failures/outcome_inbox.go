@@ -28,11 +28,11 @@ func (o *outcomeTracker) perInboxFilters() (filters []Filter) {
 // inboxReader returns a task for a server to repeat. Each run asks the inboxes about the next page of the messages of
 // each filter, and starts over after the last page.
 func (o *outcomeTracker) inboxReader(filters ...Filter) func(context.Context) error {
-	next := make([]int64, len(filters))
+	nextPage := make([]int64, len(filters))
 	return func(ctx context.Context) (errs error) {
 		for i, f := range filters {
-			page, err := o.store.Messages.List(ctx, f.And("broker", o.Name), Paging{From: next[i], Size: batchLimits.Messages})
-			next[i] = page.Next
+			page, err := o.store.Messages.List(ctx, f.And("broker", o.Name), Paging{From: nextPage[i], Size: batchLimits.Messages})
+			nextPage[i] = page.Next
 			errs = errors.Join(errs, err)
 			if len(page.Items) > 0 {
 				errs = errors.Join(errs, o.readInboxes(ctx, page.Items))
@@ -49,9 +49,9 @@ func (o *outcomeTracker) readInboxes(ctx context.Context, messages []Summary) er
 		sent := groupByTarget(t, messages)
 		for i, inbox := range o.Inboxes {
 			seqs := sent[t.queueNames().Queue(o.Name, inbox.Queue)]
-			var head []byte
-			t.Each(`SELECT envelope FROM {messages} WHERE seq = ANY($1)`, sqlArgs{seqs}, sqlArgs{&head}, func() {
-				ids[i] = append(ids[i], decodeEnvelope(head, nil).Message.ID)
+			var encodedEnvelope []byte
+			t.Each(`SELECT envelope FROM {messages} WHERE seq = ANY($1)`, sqlArgs{seqs}, sqlArgs{&encodedEnvelope}, func() {
+				ids[i] = append(ids[i], decodeEnvelope(encodedEnvelope, nil).Message.ID)
 			})
 		}
 		return nil
@@ -94,7 +94,7 @@ func (o *outcomeTracker) queryInbox(ctx context.Context, inbox Inbox, ids []stri
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return fmt.Errorf("the inbox of %s: %w", inbox.Consumer, err)
 		}
-		if record.Replay != "" {
+		if record.Replay != "" { // the replay id of the copy that was processed
 			receipts = append(receipts, broker.News{Copy: record.Replay, Queue: inbox.Queue, Fate: broker.FateDone.String()})
 		}
 	}

@@ -58,6 +58,7 @@ func (o *outcomeTracker) watchSilence(ctx context.Context) error {
 		})
 		return nil
 	})
+	// Keep only the watches of the plans that still wait.
 	earlier := o.silences
 	o.silences = map[int64]*silenceWatch{}
 	for _, p := range plans {

@@ -74,6 +74,7 @@ func (c editedCopies) take(t *tx, failed *parsedMessage) string {
 func (c editedCopies) add(t *tx, p *planRecord, queue string) {
 	p.loadEdit(t)
 	b := &actionBuilder{planRecord: p}
+	// The column "again" has the number under which a failed copy was stored.
 	items := p.items(t, `seq > $2 AND seq <= $3 AND again = 0 AND mark <> $4 ORDER BY seq LIMIT $5`, p.Trial.After, p.Reserved, string(Refused), maxComparedCopies)
 	for _, it := range withStates(t, items) {
 		if p.Targets[it.target].Queue != queue || !p.mayHaveSent(it) || it.message.state == Done {
@@ -117,6 +118,7 @@ func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n 
 		return "", 0
 	}
 	for _, target := range p.Targets {
+		// The new failures come after p.Newest, the newest message that the plan has considered.
 		seqs := queryColumn[int64](t, `SELECT f.seq`+failuresOfQueue+` AND f.arrived_at >= $3 ORDER BY f.seq`, target.Queue, p.Newest, microsOf(since))
 		if len(seqs) == 0 {
 			continue

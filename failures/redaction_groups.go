@@ -147,10 +147,11 @@ func (b Blank) mask(values []string) {
 // something to hide.
 func (g *Group) maskUntilReread(t *tx, hide Hiding) {
 	hasHidden := hide.hasRules()
-	// Take the oldest message as a sample. If several groups were joined, prefer titleOf, the one that gave the title.
+	// Take the oldest message as a sample. If several groups were joined, prefer titleGroupID, the one that gave the
+	// title.
 	oldest := queryColumn[int64](t, `SELECT (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1) AS oldest
 		FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {tallies} t ON t.bin = b.id
-		WHERE g.root = $1 AND t.state = ANY($2) AND t.n > 0 ORDER BY g.id <> $3, oldest LIMIT 1`, g.ID, stateNames(States()), g.titleOf)
+		WHERE g.root = $1 AND t.state = ANY($2) AND t.n > 0 ORDER BY g.id <> $3, oldest LIMIT 1`, g.ID, stateNames(States()), g.titleGroupID)
 	sample := loadMessages(t, oldest)
 	for _, m := range parseMessages(sample) {
 		m.mask(hide.rules())
@@ -158,7 +159,7 @@ func (g *Group) maskUntilReread(t *tx, hide Hiding) {
 			continue
 		}
 		hasHidden = true
-		if m.group.ID == g.titleOf { // use this message's title, whose hidden words are known
+		if m.group.ID == g.titleGroupID { // use this message's title, whose hidden words are known
 			g.Title = sanitize(m.group.Title, maxLine)
 		}
 	}

@@ -100,7 +100,7 @@ func errSharedGroup(g *groupRecord) error {
 
 // hasEvent reports whether the scope may see an event of the audit log. That depends on the queues that were recorded
 // with the event, or else on the queue, plan or group that it names.
-func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
+func (s *queueScope) hasEvent(t *tx, e eventWithSources) bool {
 	switch {
 	case s == nil:
 		return true

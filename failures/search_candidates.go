@@ -118,10 +118,10 @@ func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
 	return found, from
 }
 
-// indexCover finds out how the search index can narrow down the matches of n. It returns sets of terms, so that each
-// match has all terms of at least one set: for "a OR (b c)", these could be {a} and {b}. It returns nil if a match need
-// not have any term.
-func indexCover(n *filter.Node) (sets [][]searchindex.Term) {
+// indexAlternatives finds out how the search index can narrow down the matches of n. It returns sets of terms, so that
+// each match has all terms of at least one set: for "a OR (b c)", these could be {a} and {b}. It returns nil if a match
+// need not have any term.
+func indexAlternatives(n *filter.Node) (sets [][]searchindex.Term) {
 	switch {
 	case n.Kind == filter.Not, n.Wild():
 		return nil
@@ -133,7 +133,7 @@ func indexCover(n *filter.Node) (sets [][]searchindex.Term) {
 		return append(sets, []searchindex.Term{searchindex.Field(n.Name, n.Value)})
 	}
 	for _, child := range n.Children {
-		some := indexCover(child)
+		some := indexAlternatives(child)
 		if n.Kind == filter.All && some != nil { // each match also matches this child
 			return some
 		}

@@ -104,7 +104,7 @@ func (a *writeAlarm) announce(ctx context.Context, now time.Time) {
 	sending.Wait()
 	for i, receiver := range a.receivers {
 		for _, sent := range delivered[i] {
-			sent.of.Tell(receiver.key, sent.Told) // records in the incident what this receiver has been told
+			sent.entry.Tell(receiver.key, sent.Told) // records in the incident what this receiver has been told
 		}
 		if len(delivered[i]) < len(due[i]) {
 			a.retryAt[receiver.key] = now.Add(digestInterval)

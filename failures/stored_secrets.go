@@ -104,7 +104,7 @@ func saveSecretsDigest(t *tx, p Policy, names resolve.Table) (changed bool) {
 // reindexAfterHidingChange has all messages grouped and indexed again, after a change of what is hidden. Both the
 // groups and the index quote errors.
 func reindexAfterHidingChange(t *tx, by Act) {
-	t.SetCounter(counterIndexedHidings, t.NextID(counterHideChanges)) // see [tx.indexedByOlderRelease]
+	t.SetCounter(counterIndexedHideChanges, t.NextID(counterHideChanges)) // see [tx.indexedByOlderRelease]
 	if t.Counters[counterGrouped] > 0 {
 		startReread(t, by)
 	}
@@ -131,7 +131,7 @@ func quotesOfSecrets(t *tx, parsed []*parsedMessage) (quotes []groupQuote) {
 			words := masked.Entirely(m.Stored).Quoted(failure)
 			unhidden := parsedMessage{reading: fingerprint.Read(failure)}
 			for _, own := range unhidden.countedGroups(id) {
-				quotes = append(quotes, groupQuote{group: id, root: root, own: own, words: words, erased: true})
+				quotes = append(quotes, groupQuote{group: id, root: root, countedIn: own, words: words, erased: true})
 			}
 		})
 	return quotes

@@ -150,14 +150,14 @@ const limitRemedy = "raise its max_size, or replay or discard messages"
 //
 // It ignores errors of the database. Storing the batch meets them too, and waits until the database works.
 func (d *queueDrainer) checkTeamLimit(ctx context.Context) (refusal error) {
-	if time.Since(d.unlimitedAt) < limitPollInterval { // no team had a limit a moment ago
+	if time.Since(d.noTeamLimitsAt) < limitPollInterval { // no team had a limit a moment ago
 		return nil
 	}
 	var usage teamUsage
 	err := d.db.read(ctx, "checking a team's limit", func(t *tx) error {
 		policy := loadPolicy(t)
 		if !policy.limitsSize() {
-			d.unlimitedAt = time.Now()
+			d.noTeamLimitsAt = time.Now()
 			return nil
 		}
 		usage = loadUsage(t)

@@ -13,7 +13,7 @@ var failureStoreMutations = []mutation{
 		name: "drop-twin", part: store,
 		harm: "It drops a new message because it has an equal one already.",
 		file: "failures/ingest_duplicates.go",
-		from: `return m.Redelivered || m.overtaken || m.Ref != ""`,
+		from: `return m.Redelivered || m.maybeStoredByPeer || m.Ref != ""`,
 		to:   "return true",
 		pkg:  "test/failures", test: "TestStore_drops_a_second_delivery_only_if_it_is_certain/sqlite",
 	},

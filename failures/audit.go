@@ -63,7 +63,8 @@ type eventWithSources struct {
 func (a Act) auditFor(t *tx, sources []Source, e Event) {
 	a.audit(t, e)
 	if len(sources) > 0 {
-		t.SaveSetting(eventSourcesKey(t.Counters[failuredb.CounterAudit]), sources)
+		eventNumber := t.Counters[failuredb.CounterAudit] // audit has just assigned it
+		t.SaveSetting(eventSourcesKey(eventNumber), sources)
 	}
 }
 
@@ -182,7 +183,9 @@ func queryEvents(t *tx, where string, args ...any) (all []Event) {
 	var e Event
 	t.Each(`SELECT seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail FROM {audit} WHERE `+where, args,
 		sqlArgs{&e.Number, (*micros)(&e.At), &e.Actor, &e.Action, &e.Plan, &e.Group, &e.Queue, &e.Message, &e.Count, &e.Why, &e.Detail}, func() {
-			if t.bodies != nil && e.Action == "export started" { // Detail is a filter, which may compare values of bodies
+			// The Detail of an export is its filter, which may quote values of bodies.
+			seesOnlySomeBodies := t.bodies != nil
+			if seesOnlySomeBodies && e.Action == "export started" {
 				e.Detail = filter.MaskValues(e.Detail)
 			}
 			all = append(all, e)

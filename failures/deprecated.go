@@ -21,7 +21,8 @@ import (
 // when it is full. [Plan.Warnings] then names that queue. [Plan.Risks] says more.
 func (p *Plan) WarnsOfOverflow(s *Status) (warns bool) {
 	for _, t := range p.Targets {
-		if !p.Sighted(t, s) || t.Seen.Trouble != "" {
+		isPolled := p.Sighted(t, s) && t.Seen.Trouble == ""
+		if !isPolled {
 			return false
 		}
 		rules := t.Seen.rules()
@@ -99,9 +100,9 @@ func parseLimitSentence(rules *QueueRules, sentence string) {
 // sentence.
 func parseAgeSentence(sentence string) (_ time.Duration, ok bool) {
 	age, isAgeSentence := strings.CutPrefix(sentence, ageSentence)
-	var days time.Duration
+	var days int64
 	if _, err := fmt.Sscanf(age, "%d day", &days); err == nil {
-		return days * day, isAgeSentence
+		return time.Duration(days) * day, isAgeSentence
 	}
 	ttl, err := time.ParseDuration(age)
 	return ttl, isAgeSentence && err == nil

@@ -134,7 +134,8 @@ func newEraser(db database, field, value string) (*eraser, error) {
 
 // findErasable reads all messages of the store, and returns an eraser that lists those with the value.
 func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser, error) {
-	if !s.Whole() || s.db.bodies != nil {
+	seesAllMessagesAndBodies := s.Whole() && s.db.bodies == nil
+	if !seesAllMessagesAndBodies {
 		return nil, errorf(ErrOutside, "erasing needs access to all queues")
 	}
 	e, err := newEraser(s.db, strings.TrimSpace(field), strings.TrimSpace(value))
@@ -232,7 +233,8 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 		p.save(t)
 	}
 	// No plan may go on waiting for the outcome of a deleted message.
-	markNoNews(t, slices.DeleteFunc(loadStates(t, e.Messages), func(m messageState) bool { return !oneOf(m.state, Sent, Retrying) }))
+	replayed := slices.DeleteFunc(loadStates(t, e.Messages), func(m messageState) bool { return !oneOf(m.state, Sent, Retrying) })
+	markNoNews(t, replayed)
 
 	// Groups quote the errors of their messages. Find those words while the messages exist, to remove them at the end.
 	const erased = true

@@ -47,7 +47,8 @@ func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	if tree == nil && len(body.Text) > 0 {
 		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
 	}
-	path := strings.ReplaceAll(strings.TrimPrefix(f.field, "body."), `"`, "")
+	quotedPath := strings.TrimPrefix(f.field, "body.")
+	path := strings.ReplaceAll(quotedPath, `"`, "")
 	tree.At(path, func(v *content.Value) {
 		switch scalar := v.Scalar(); {
 		case v.Kind == content.Unreadable:
@@ -106,8 +107,8 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	// A field of a binary body, such as protobuf, may have a second form that body.Text lacks, so search that too. But
 	// leave out the number that encodes a date or an enum, because day 20800 is not customer 20800.
 	body.BinaryTree().Walk(func(field *content.Value) {
-		if field.Own != nil {
-			texts = append(texts, field.Own.Text)
+		if asScalar := field.Own; asScalar != nil { // an object that is also one value, such as an amount of money
+			texts = append(texts, asScalar.Text)
 		} else if field.Encoded != "" && content.ParseNumber(field.Encoded) == nil {
 			texts = append(texts, field.Encoded)
 		}

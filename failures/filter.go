@@ -136,7 +136,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 func (p *planRecord) UnmarshalJSON(text []byte) error {
 	type plain planRecord // without this method
 	err := json.Unmarshal(text, (*plain)(p))
-	if !p.Operators {
+	if storedBeforeOperators := !p.Operators; storedBeforeOperators {
 		p.Filter = Filter(filter.QuoteOperators(string(p.Filter)))
 		p.Operators = true
 	}

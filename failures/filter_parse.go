@@ -141,7 +141,8 @@ func (q *parsedFilter) addWords(words *filter.Node) {
 	}
 	// A word with a digit counts as rarer than its length says.
 	for _, word := range wordWithDigit.FindAllString(text, -1) {
-		if term := searchindex.Phrase(word)[0]; q.terms[term] > 0 {
+		term := searchindex.Phrase(word)[0] // a word has at least one term
+		if q.terms[term] > 0 {
 			q.terms[term] *= 4
 		}
 	}

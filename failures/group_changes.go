@@ -23,7 +23,7 @@ func findWritableGroup(t *tx, id string) (*groupRecord, error) {
 }
 
 // change lets do change a group, saves it, and records the action in the audit log, with the detail that do returns.
-func (gs Groups) change(ctx context.Context, id string, by Act, action string, do func(*tx, *groupRecord) (string, error)) error {
+func (gs Groups) change(ctx context.Context, id string, by Act, action string, do func(*tx, *groupRecord) (detail string, err error)) error {
 	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
 		g, err := findWritableGroup(t, id)
 		if err != nil {
@@ -143,8 +143,7 @@ func (gs Groups) Join(ctx context.Context, id, to string, by Act) error {
 			member.save(t)
 		}
 		g.Root = other.Root
-		other.Joinable = false
-		other.save(t)
+		other.saveChanged(t)
 		return "to " + g.Root, nil
 	})
 }

@@ -48,7 +48,8 @@ func describeGroups(t *tx, groups []Group) {
 		g.describe(t, record, binsByID[id])
 		g.setEmptiedAt(record)
 		if t.hasTeams() {
-			g.describeTeams(t, notes[failuredb.PrefixNotes+id].withNotesBeforeTeams(t, record, binsByID[id]))
+			teamNotes := notes[failuredb.PrefixNotes+id].withNotesBeforeTeams(t, record, binsByID[id])
+			g.describeTeams(t, teamNotes)
 		} else {
 			g.Notes = record.Notes
 			g.setFlags(t.Now)
@@ -130,7 +131,8 @@ func anyUndated(t *tx, ids []string) bool {
 	if len(ids) == 0 {
 		return false
 	}
-	for _, g := range groupsByID(t, ids[:min(len(ids), Samples)]) {
+	const maxChecked = Samples
+	for _, g := range groupsByID(t, ids[:min(len(ids), maxChecked)]) {
 		if g.Undated {
 			return true
 		}

@@ -43,7 +43,8 @@ func addErrorlessHints(t *tx, groups []Group) {
 // needs no hint if Holdfast's own consumers have parked all its messages, or if its title already says where the error
 // happened.
 func (g *Group) addSettingHint(t *tx) {
-	if g.Reasons["dead_lettered"]+g.Reasons["other"] == 0 || fingerprint.Place(g.Title) != "" {
+	allParkedByHoldfast := g.Reasons["dead_lettered"]+g.Reasons["other"] == 0
+	if allParkedByHoldfast || fingerprint.Place(g.Title) != "" {
 		return
 	}
 	for _, m := range g.sampleMessage(t) {
@@ -55,7 +56,8 @@ func (g *Group) addSettingHint(t *tx) {
 // sampleMessage returns at most one recent, small message of the group, from a queue that the caller may see. It takes
 // the newest message from each of a few buckets (see [stateBucket]), and returns the newest of those that is small.
 func (g *Group) sampleMessage(t *tx) []storedMessage {
+	const maxBuckets = Samples
 	newest := queryColumn[int64](t, `SELECT COALESCE((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq LIMIT 1), 0)
-		FROM {tallies} t WHERE t.bin = ANY($1) AND t.state = ANY($2) AND t.n > 0 ORDER BY t.bin DESC LIMIT $3`, g.visibleBins, stateNames(States()), Samples)
+		FROM {tallies} t WHERE t.bin = ANY($1) AND t.state = ANY($2) AND t.n > 0 ORDER BY t.bin DESC LIMIT $3`, g.visibleBins, stateNames(States()), maxBuckets)
 	return loadMessages(t, queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq = ANY($1) AND weight <= $2 ORDER BY seq DESC LIMIT 1`, newest, maxListedBody))
 }

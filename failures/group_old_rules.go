@@ -12,7 +12,9 @@ import (
 const (
 	previousRulesVersion = currentRulesVersion - 1
 
-	// firstJoiningRules are those of release be28898d, the first that joined groups by patterns.
+	firstRulesVersion = 0
+
+	// firstJoiningVersion is the first version of the rules that joined groups by patterns.
 	firstJoiningVersion = 1
 )
 
@@ -29,7 +31,8 @@ func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestVersion int) iter.Se
 		for version := previousRulesVersion; version >= oldestVersion; version-- {
 			reading := m.reading.Group(version)
 			record := mg.group(reading.ID)
-			if record == nil || record.Rules > version || reading.ID == m.entry.Group {
+			madeByNewerRules := record != nil && record.Rules > version
+			if record == nil || madeByNewerRules || reading.ID == m.entry.Group {
 				continue
 			}
 			if !yield(oldGroup{record, reading}) {
@@ -40,7 +43,7 @@ func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestVersion int) iter.Se
 }
 
 func (mg *messageGrouper) newestOldGroup(m *parsedMessage) oldGroup {
-	for old := range mg.oldGroups(m, 0) {
+	for old := range mg.oldGroups(m, firstRulesVersion) {
 		return old
 	}
 	return oldGroup{}
@@ -107,8 +110,9 @@ func (mg *messageGrouper) keepOldGroups(bySeq map[int64]*parsedMessage, states [
 // keepOldGroup gives a message one of its old groups, if it has any. It prefers the group in which the message is
 // stored, and then the newest.
 func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
-	for old := range mg.oldGroups(m, 0) {
-		if !m.keptInOldGroup || old.record.ID == storedIn {
+	for old := range mg.oldGroups(m, firstRulesVersion) {
+		isNewest := !m.keptInOldGroup
+		if isNewest || old.record.ID == storedIn {
 			m.entry.Group = old.reading.ID
 			m.group = old.reading
 			m.keptInOldGroup = true
@@ -120,7 +124,7 @@ func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
 // the id of the group that has the message. If some version of the rules gives the error that id, only that group is
 // returned. Otherwise, as after a split, the groups of all versions are.
 func (m *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
-	for version := currentRulesVersion; version >= 0; version-- {
+	for version := currentRulesVersion; version >= firstRulesVersion; version-- {
 		g := m.reading.Group(version)
 		if g.ID == storedIn {
 			return []fingerprint.Group{g}

@@ -46,7 +46,8 @@ func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 			return "", errorf(ErrConflict, "group %s is already split by %s: split one of the new groups, or join them to it first", g.ID, g.ByField.Field)
 		}
 		g.ByField = &fieldSplit{Field: field, Salt: rand.Text()}
-		return "by " + field, checkSplittable(sample, field)
+		err := checkSplittable(sample, field) // an error rolls the change back
+		return "by " + field, err
 	})
 	if err != nil {
 		return err
@@ -118,7 +119,8 @@ func (mg *messageGrouper) partForFieldValue(whole *groupRecord, m *parsedMessage
 	}
 	if mg.group(id) == nil {
 		inheritNotes(mg.t, whole, id)
-		title := fmt.Sprintf("[%s, value %d] %s", split.Field, slices.Index(split.Parts, id)+1, whole.shownTitle())
+		partNumber := slices.Index(split.Parts, id) + 1 // the title must not reveal the value itself
+		title := fmt.Sprintf("[%s, value %d] %s", split.Field, partNumber, whole.shownTitle())
 		mg.groups[id] = &groupRecord{
 			ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRulesVersion,
 			PartBy: split.Field, WholeTitle: whole.unsplitTitle(),

@@ -108,7 +108,10 @@ func (gs Groups) Get(ctx context.Context, id string) (found Group, err error) {
 			return err
 		}
 		list, err := countGroups(t, Filter("state:all").And("group", g.Root))
-		one := append(list.Groups, Group{ID: g.Root})[:1] // the list is empty if the group has no message left
+		one := []Group{{ID: g.Root}}
+		if len(list.Groups) > 0 { // the list is empty if the group has no message left
+			one = list.Groups[:1]
+		}
 		describeGroups(t, one)
 		maskTitles(t, one)
 		addExamples(t, one)

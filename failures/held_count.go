@@ -60,7 +60,7 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 			count.Groups[m.Group]++
 		}
 		for group, example := range answer.Examples {
-			if !ps.db.bodies.has(answer.Source) {
+			if mayReadBodies := ps.db.bodies.has(answer.Source); !mayReadBodies {
 				example.Body = ""
 				example.Fields = nil
 			}
@@ -83,7 +83,8 @@ func (a *holdAnswer) addToExample(group string, m *parsedMessage, rules redact.R
 	}
 	example.Count++
 	release := sanitize(m.entry.Release, maxName)
-	example.Span = example.Span.extendedBy(&bin{firstAt: m.failedAt, lastAt: m.failedAt, firstRelease: release, lastRelease: release})
+	thisFailure := &bin{firstAt: m.failedAt, lastAt: m.failedAt, firstRelease: release, lastRelease: release}
+	example.Span = example.Span.extendedBy(thisFailure)
 	isDescribed := example.Error != ""
 	if isDescribed && len(example.Fields) < maxExampleRows && len(m.Message.Body) <= maxExampleRowBody {
 		row, _ := m.fieldValues(rules)

@@ -45,7 +45,7 @@ func (s *planScheduler) answerHoldRequests(ctx context.Context) error {
 		return nil
 	})
 	for _, m := range requests {
-		if strings.HasPrefix(m.Key, s.serverName+" ") {
+		if isForThisServer := strings.HasPrefix(m.Key, s.serverName+" "); isForThisServer {
 			err = errors.Join(err, s.answerHoldRequest(ctx, m))
 		}
 	}

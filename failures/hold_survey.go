@@ -52,7 +52,9 @@ func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey,
 		for _, in := range candidates {
 			if t.scope.has(in) && search.mayMatchIn(in) {
 				survey.counts[in] = counts[in]
-				search.bins[int64(len(search.bins))] = placeholderBin(in) // so that checkBodyAccess covers the queue
+				// checkBodyAccess checks the queues of the search's bins, so add one for this queue.
+				placeholderID := int64(len(search.bins))
+				search.bins[placeholderID] = placeholderBin(in)
 			}
 		}
 		return search.checkBodyAccess(t)

@@ -12,7 +12,9 @@ import (
 type brakeSigns map[Source]incident.BrakeSign
 
 func (signs brakeSigns) add(grouper *messageGrouper, b *bin, m *parsedMessage) {
-	if c := m.Capture; c != nil && c.Brake != "" && c.Reason != "" {
+	c := m.Capture // the failure headers
+	wasParked := c != nil && c.Reason != ""
+	if wasParked && c.Brake != "" {
 		signs[grouper.sourceOf(m)] = incident.BrakeSign{At: m.failedAt.UTC(), Group: grouper.group(b.group).Root, On: c.Brake == broker.BrakeOn}
 	}
 }

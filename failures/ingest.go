@@ -118,8 +118,8 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 		seq := t.Counters[counterArrived]
 		rows := make([]sqlArgs, 0, len(allowed))
 		for _, m := range allowed {
-			waiting, seenBefore := waitingByDigest[m.digest]
-			seenBefore = seenBefore && m.mayBeDuplicate()
+			waiting, hasDigest := waitingByDigest[m.digest]
+			seenBefore := hasDigest && m.mayBeDuplicate()
 			// Leave a message out only if it is surely a duplicate. That is so if the store has the same Ref, which is
 			// the broker's own name for this copy. It is also so if the message has an id, and equals one that still
 			// waits for a person. Any other message is stored, and flagged if it was seen before.

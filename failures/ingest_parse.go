@@ -135,7 +135,8 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursorCounter strin
 				forgetQuotes(t, secretQuotes)
 			}
 		}
-		maskGroups(t, b.messages, cursorCounter == counterReread)
+		isReread := cursorCounter == counterReread
+		maskGroups(t, b.messages, isReread)
 		saveSegment(t, indexSegment{first: b.after + 1, last: b.upTo, messages: int64(len(b.messages))}, b.pages)
 		t.SetCounter(cursorCounter, b.upTo)
 		return nil

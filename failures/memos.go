@@ -21,7 +21,10 @@ func (ms Memos) Add(ctx context.Context, m Memo) (stored Memo, err error) {
 	err = ms.db.write(ctx, "storing a memo", func(t *tx) error {
 		t.Exec(`DELETE FROM {memos} WHERE until_at <= $1`, microsOf(t.Now))
 		t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"}, m.Kind, m.Key, microsOf(m.Until), m.Value)
-		stored = append(queryMemos(t, m.Kind, `AND name = $3`, m.Key), m)[0] // the query misses m if that has expired
+		stored = m // the query finds nothing if m has expired already
+		if found := queryMemos(t, m.Kind, `AND name = $3`, m.Key); len(found) > 0 {
+			stored = found[0]
+		}
 		return nil
 	})
 	return stored, err

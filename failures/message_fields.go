@@ -81,7 +81,7 @@ func (ms Messages) Sample(ctx context.Context, f Filter) (rows map[int64]map[str
 }
 
 // fieldValues returns the masked values of the message by field, and the size of its decoded body.
-func (m *parsedMessage) fieldValues(rules redact.Rules) (columns.Row, int) {
+func (m *parsedMessage) fieldValues(rules redact.Rules) (row columns.Row, decodedBytes int) {
 	return columns.Read(m.Stored, &m.entry, rules)
 }
 
@@ -95,10 +95,12 @@ func (ms Messages) Compared(ctx context.Context, f Filter, listed []Summary) (ma
 		return values, err
 	}
 	// Read the fields only in the queues whose bodies the caller may see.
-	rows, err := storeOn(ms.db).WithinSources(ms.db.bodies.has).Messages.Fields(ctx, listed)
+	withBodies := storeOn(ms.db).WithinSources(ms.db.bodies.has)
+	rows, err := withBodies.Messages.Fields(ctx, listed)
 	idField := columns.Identifier(rows)
 	for number, row := range rows {
-		if id := row[idField]; id != "" && !strings.Contains(values[number], idField+" is") {
+		isShownAlready := strings.Contains(values[number], idField+" is") // the filter compares this field
+		if row[idField] != "" && !isShownAlready {
 			values[number] = joinPresent("; ", values[number], idField+" is "+columns.Cell(row, idField))
 		}
 	}

@@ -44,9 +44,11 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 			return err
 		}
 		m = Message{Summary: summary, Stored: loaded[0].Stored, Items: itemsOf(t, number)}
-		// Leave out the plans that the caller may not see.
+		// Leave out the plans that the caller may not see. The test is the same as for a plan's events in the audit
+		// log.
 		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, eventWithSources{Event: Event{Plan: i.Plan}}) })
-		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
+		editedByNumber := sentEdited(t, loadStates(t, []int64{number}))
+		m.Edited = editedByNumber[number]
 		m.Original = originalNumber(t, loaded[0].storedMessage)
 		m.findRelated(t, loaded[0], sameID)
 		var plans []int64
@@ -78,11 +80,12 @@ func findWithSameID(t *tx, m *parsedMessage) (_ Summary, sameID []int64, _ error
 	if len(found) == 0 {
 		return Summary{}, nil, messageNotFound(t, m.seq)
 	}
-	if len(seqs) == 2 && seqs[1] == m.seq { // the message is its only candidate
-		return found[0], seqs[1:], nil
+	candidates := seqs[1:]
+	if len(candidates) == 1 && candidates[0] == m.seq { // no other message has the id
+		return found[0], candidates, nil
 	}
 	// Have the search test these candidates, and read the index no more.
-	s.pending = seqs[1:]
+	s.pending = candidates
 	s.indexCursor = 0
 	return found[0], s.take(t, maxFound), nil
 }

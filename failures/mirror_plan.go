@@ -63,7 +63,8 @@ func (*mirrorSender) finish(context.Context, *batchPublisher) error { return nil
 // does not wait for the plan's rate, because the scan paces each message: see awaitTurn.
 func (ms *mirrorSender) batchSize(executor *planExecutor, p *planRecord) (int, time.Duration) {
 	ms.rate.Store(math.Float64bits(p.Rate))
-	if len(executor.inFlight) > 0 || p.Reserved >= p.Last {
+	allReserved := p.Reserved >= p.Last // each item of the plan has been in a batch
+	if len(executor.inFlight) > 0 || allReserved {
 		return 0, pollInterval
 	}
 	allowed := min(p.trial().allowance(), scanSize(p))

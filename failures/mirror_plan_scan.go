@@ -145,7 +145,8 @@ func (s *planScan) prepareCopy(ctx context.Context, item planItem, m, toSend *br
 		return
 	}
 	wasParked := m.Capture != nil && m.Capture.Reason != ""
-	if s.plan.Targets[item.target].Ours || wasParked {
+	targetUsesHoldfast := s.plan.Targets[item.target].Ours || wasParked
+	if targetUsesHoldfast {
 		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, action)
 	}
 }

@@ -61,7 +61,8 @@ func (w *incidentWatcher) answerQuestions(ctx context.Context, questions []incid
 		if readCtx.Err() != nil { // the remaining questions come again after the next poll
 			break
 		}
-		sample := w.texts.sampleErrors(readCtx, q.Of, q.Kind, q.Of.FailuresOf(q.Kind).Unread())
+		newSinceLastRead := q.Of.FailuresOf(q.Kind).Unread()
+		sample := w.texts.sampleErrors(readCtx, q.Of, q.Kind, newSinceLastRead)
 		if !sample.isAtLeastHalf {
 			sample = errorSample{}
 		}
@@ -151,7 +152,9 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 		if moves.IsSecret(secrets, m) {
 			return sensitive.HiddenError
 		}
-		return fingerprint.ShortTitle(spellOutLiteralError(sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)))
+		failure := masked.Of(rules, m).Failure()
+		title := sanitize(fingerprint.Of(failure).Title, maxLine)
+		return fingerprint.ShortTitle(spellOutLiteralError(title))
 	}
 	hold := driver.HoldPlace(source.Queue)
 	holds := contents.HoldsOf(driver)
@@ -214,7 +217,8 @@ func (nt *notificationTexts) addDeadLetterErrors(ctx context.Context, due []anno
 		isAlarmWithoutError := !a.OfFailures && !a.Told.Over && mainErrors[i].Title == ""
 		switch {
 		case a.OfFailures && a.Kind == incident.Untaken: // it announces dead letters that have come during an open alarm
-			mainErrors[i] = nt.sampleErrors(ctx, a.entry, a.Kind, a.entry.Wave.Sample).MainError
+			newAtLastRead := a.entry.Wave.Sample
+			mainErrors[i] = nt.sampleErrors(ctx, a.entry, a.Kind, newAtLastRead).MainError
 		case isAlarmWithoutError && len(a.entry.DeadLetterQueues) > 0:
 			mainErrors[i].Title = nt.sampleErrors(ctx, a.entry, incident.Untaken, a.entry.Wave.Count).Title
 		}

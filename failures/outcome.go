@@ -178,7 +178,8 @@ func (p *planRecord) mayHaveSent(it itemWithState) bool {
 	if it.message.plan == p.ID {
 		return true
 	}
-	inFlight := it.mark == "" && p.Cursor < it.seq && it.seq <= p.Reserved
+	isInOpenBatch := p.Cursor < it.seq && it.seq <= p.Reserved
+	inFlight := it.mark == "" && isInOpenBatch // it has no mark such as [Refused] or [InDoubt]
 	unconfirmed := inFlight || it.mark == InDoubt
 	return unconfirmed && p.mayTake(it.message)
 }
@@ -188,7 +189,8 @@ func (p *planRecord) mayHaveSent(it itemWithState) bool {
 func highestPriorityOutcome(t *tx, all []replayOutcome, target Target) (best replayOutcome) {
 	for _, report := range all {
 		isOfTarget := oneOf(report.Queue, target.Queue, "") || t.queueNames().Means(target.Broker, target.Queue, report.Queue)
-		if isOfTarget && outcomePriority[stateByFate[report.Fate]] >= outcomePriority[stateByFate[best.Fate]] {
+		ranksAtLeastAsHigh := outcomePriority[stateByFate[report.Fate]] >= outcomePriority[stateByFate[best.Fate]]
+		if isOfTarget && ranksAtLeastAsHigh { // of equal ones, the last wins
 			best = report
 		}
 	}

@@ -22,14 +22,16 @@ const (
 // is false if the copies were edited or redirected: their failure may not be recognised, so silence proves nothing.
 func (p trialView) awaitsSilence(now time.Time) bool {
 	finishedRecently := p.Stage == Finished && now.Sub(p.ChangedAt) < 2*outcome.Timeout
-	if !finishedRecently || !p.applies() || p.Quiet {
+	hasTrial := p.applies()
+	if !finishedRecently || !hasTrial || p.Quiet {
 		return false
 	}
 	if p.edits() || p.redirects() {
 		return false
 	}
 	gotReports := p.Fates[Done]+p.Fates[Retrying] > 0
-	expectsReports := gotReports || slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Ours })
+	usesHoldfast := func(t Target) bool { return t.Ours }
+	expectsReports := gotReports || slices.ContainsFunc(p.Targets, usesHoldfast)
 	return p.Fates[Sent]+p.Fates[NoNews] > 0 && !expectsReports
 }
 
@@ -94,8 +96,11 @@ func (o *outcomeTracker) pollSilence(ctx context.Context, p *planRecord, watch *
 func (o *outcomeTracker) markQuiet(ctx context.Context, id int64) error {
 	return o.store.db.write(ctx, "recording the silence after a plan", func(t *tx) error {
 		p, err := findPlan(t, id)
-		if err != nil || !p.trial().awaitsSilence(t.Now) || !oldestUngroupedArrival(t).IsZero() {
+		if err != nil {
 			return err
+		}
+		if !p.trial().awaitsSilence(t.Now) || !oldestUngroupedArrival(t).IsZero() {
+			return nil
 		}
 		if _, n := p.trial().unexplainedFailures(t, p.MadeAt); n == 0 {
 			p.Quiet = true

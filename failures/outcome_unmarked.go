@@ -129,7 +129,8 @@ func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n 
 		}
 		usual := p.usualPerMinute(t, target.Queue, since) * t.Now.Sub(since).Minutes()
 		excess := float64(len(seqs)) - usual - 2*math.Sqrt(usual) // up to two standard deviations may be chance
-		if excess*sentPerToleratedFailure > float64(p.Trial.Sent) {
+		exceedsTolerance := excess*sentPerToleratedFailure > float64(p.Trial.Sent)
+		if exceedsTolerance {
 			return target.Queue, int64(len(seqs))
 		}
 	}

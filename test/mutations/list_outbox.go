@@ -101,8 +101,8 @@ var outboxMutations = []mutation{
 		name: "prune-skips-archive", part: outbox,
 		harm: "`outbox prune --archive` removes rows without writing them.",
 		file: "internal/cli/outboxcmd/outbox_prune.go",
-		from: "return writeRows(out, rows)",
-		to:   "return writeRows(out, rows[1:])",
+		from: "return appendToArchive(out, rows)",
+		to:   "return appendToArchive(out, rows[1:])",
 		pkg:  "internal/cli", test: "TestOutbox_archives_the_whole_message",
 	},
 	{

@@ -12,14 +12,14 @@ import (
 // The commands that change rows of a service's database share these helpers, which apply a change in batches, and
 // describe its result.
 
-// changeBatch is how many rows one transaction changes.
-const changeBatch = 1000
+// changeBatchSize is how many rows one transaction changes.
+const changeBatchSize = 1000
 
-// changeListed applies change to the rows that the operator has agreed to, by their ids, and returns how many it has
+// changeByID applies change to the rows that the operator has agreed to, by their ids, and returns how many it has
 // changed. The original filter would select other rows by now, because ages move on while a person reads the question.
-func changeListed(ctx context.Context, rows []store.Row, change func(context.Context, store.Filter) (int, error)) (int, error) {
+func changeByID(ctx context.Context, rows []store.Row, change func(context.Context, store.Filter) (int, error)) (int, error) {
 	changed := 0
-	for batch := range slices.Chunk(rows, changeBatch) {
+	for batch := range slices.Chunk(rows, changeBatchSize) {
 		f := store.Filter{Limit: len(batch)}
 		for i := range batch {
 			f.IDs = append(f.IDs, batch[i].ID)

@@ -11,6 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// The functions below write lists for --output csv. If a query has failed, its loop does not run, and WriteCSV returns
+// the error without printing anything.
+
 // queryLimit returns how many rows to fetch for a CSV of at most limit rows, where 0 means all. It asks for one more,
 // so that the writer can tell whether the limit has cut the list.
 func queryLimit(limit int) int {
@@ -41,7 +44,7 @@ func writeAsidesCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store, f stor
 	return r.WriteCSV(limit, func(w *csvlist.Writer) error {
 		w.Header("id", "consumer", "queue", "reason", "at", "type", "message_id", "note")
 		for i := 0; err == nil && i < len(rows); i++ {
-			a := maskedAside(r, rows[i], notOnlyBody)
+			a := maskedAside(r, rows[i], withoutBodyFlag)
 			err = w.Row(a.ID, a.Consumer, a.Queue, a.Reason, a.At, a.Type, a.MessageID, a.Note)
 		}
 		return err

@@ -40,30 +40,30 @@ func newAsideRedrive(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command 
 //
 //nolint:staticcheck // the deprecated command has the effect of the deprecated function
 func redrive(ctx context.Context, s store.SetAsides, p moves.Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
-	id, done, err := moves.Redrive(ctx, confirmedAsides{s, rows}, p, triage.RedriveOptions{
+	id, done, err := moves.Redrive(ctx, agreedAsides{s, rows}, p, triage.RedriveOptions{
 		Queue: o.Queue, Moved: func(done triage.Redriven) { o.Moved(triage.AsideOutcome{Moved: done.Moved}) },
 	})
 	outcome := triage.AsideOutcome{Total: done.Total, Moved: done.Moved, Gone: done.Gone}
-	if broker.OfOne(err) { // it has stopped at a message that the broker did not take
+	if broker.OfOne(err) { // the error concerns one message, which the broker did not take. Redrive has stopped there
 		outcome.Failed = 1
 	}
 	return id, outcome, err
 }
 
-// confirmedAsides is a store that lists only the rows that the operator has agreed to. Redrive lists the rows again by
+// agreedAsides is a store that lists only the rows that the operator has agreed to. Redrive lists the rows again by
 // itself, and must not take any that came later.
-type confirmedAsides struct {
+type agreedAsides struct {
 	store.SetAsides
 	rows []store.Aside
 }
 
-// Asides returns the confirmed rows, whatever the filter.
-func (c confirmedAsides) Asides(context.Context, store.AsideFilter) ([]store.Aside, error) {
+// Asides returns the agreed rows, whatever the filter.
+func (c agreedAsides) Asides(context.Context, store.AsideFilter) ([]store.Aside, error) {
 	return c.rows, nil
 }
 
-// defaultHeartbeatWatch is the default of --watch. It is longer than the time between two heartbeats of a relay with
-// the default lease.
+// defaultHeartbeatWatch is the default of --watch, the time for which outbox stuck watches the relays' heartbeats. It
+// is longer than the time between two heartbeats of a relay with the default lease.
 const defaultHeartbeatWatch = 12 * time.Second
 
 func hideFlags(cmd *cobra.Command, names ...string) {
@@ -79,14 +79,16 @@ type deprecatedRelayFlags struct {
 	leave    []string
 	leaveAll bool
 
-	scan, warnAfter time.Duration          // for the reaper, which warns of such rows
-	given           func(flag string) bool // whether a flag is on the command line
+	// These configure the deprecated [outbox.Reaper], a background task that warns of rows with an unknown outcome.
+	scan, warnAfter time.Duration
+
+	isGiven func(flag string) bool // whether a flag is on the command line
 }
 
 //nolint:staticcheck // deprecated flags have deprecated defaults
 func (f *deprecatedRelayFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	f.given = flags.Changed
+	f.isGiven = flags.Changed
 	flags.StringArrayVar(&f.leave, "leave", nil, "fail rows for this `DESTINATION` if their outcome is unknown (repeatable)")
 	flags.BoolVar(&f.leaveAll, "leave-all", false, "fail every row whose outcome is unknown")
 	flags.DurationVar(&f.warnAfter, "warn-after", outbox.DefaultReaperWarnAfter, "warn of rows whose outcome is unknown this long after their claim")
@@ -113,10 +115,10 @@ func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Contex
 	if f.leaveAll || len(f.leave) > 0 {
 		c.Logger.Warn("holdfast: --leave and --leave-all are deprecated, and cover only this relay: give them to every relay, or use outbox.LeaveForHuman in the producer")
 	}
-	if f.given("fail-after") {
+	if f.isGiven("fail-after") {
 		c.Logger.Warn("holdfast: --fail-after is deprecated and not needed: a row that is left for a person fails at once")
 	}
-	if !f.given("scan") && !f.given("warn-after") {
+	if !f.isGiven("scan") && !f.isGiven("warn-after") {
 		return func(context.Context) {}, nil
 	}
 	reaper, err := outbox.NewReaper(outbox.ReaperConfig{
@@ -128,15 +130,15 @@ func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Contex
 	return func(ctx context.Context) { _ = reaper.Run(ctx) }, nil // it logs its errors
 }
 
-func (f *rearmFlags) addDeprecated(cmd *cobra.Command) {
+func (f *failedRowFlags) addDeprecated(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: failed, or publishing for --class unknown")
 	cmd.Flags().Duration("watch", defaultHeartbeatWatch, "not needed: no relay is at work on a failed row")
 	hideFlags(cmd, "state", "watch")
 }
 
-// applyState translates rearm's deprecated --state publishing into --class unknown: the failed rows of which nobody
-// knows whether the broker has them.
-func (f *rearmFlags) applyState(r *cmdutil.Runtime, filter *store.Filter) error {
+// applyDeprecatedState translates rearm's deprecated --state publishing into --class unknown: the failed rows of which
+// nobody knows whether the broker has them.
+func (f *failedRowFlags) applyDeprecatedState(r *cmdutil.Runtime, filter *store.Filter) error {
 	switch state := store.State(f.state); {
 	case state == store.Failed:
 		return nil
@@ -150,8 +152,10 @@ func (f *rearmFlags) applyState(r *cmdutil.Runtime, filter *store.Filter) error 
 	return nil
 }
 
+// newOutboxStuck returns outbox stuck. It lists the rows that a relay has claimed for publishing, and of which nobody
+// knows whether the broker has them. It leaves out those on which a live relay is still at work.
 func newOutboxStuck(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	var older, watch time.Duration
+	var olderThan, watch time.Duration
 	var limit int
 	cmd := &cobra.Command{
 		Use:    "stuck",
@@ -168,41 +172,42 @@ func newOutboxStuck(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				rows, total, err := storecompat.Stuck(ctx, s, older, alive, limit)
+				rows, total, err := storecompat.Stuck(ctx, s, olderThan, alive, limit)
 				if err != nil {
 					return err
 				}
-				r.Notef("%s being published now or stuck; %d stuck for over %s shown", textfmt.Count(total, "row"), len(rows), older)
-				return showRows(r, rows)
+				r.Notef("%s being published now or stuck; %d stuck for over %s shown", textfmt.Count(total, "row"), len(rows), olderThan)
+				return printRowList(r, rows)
 			})
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&older, "older-than", time.Minute, "only rows claimed longer ago than this `AGE`")
+	flags.DurationVar(&olderThan, "older-than", time.Minute, "only rows claimed longer ago than this `AGE`")
 	flags.IntVar(&limit, "limit", 1000, "at most `N` rows")
 	flags.DurationVar(&watch, "watch", defaultHeartbeatWatch, "how long to watch which relays are alive: more than a third of their lease")
 	return cmd
 }
 
-// liveRelays returns the ids of the relays that are alive. It reads their heartbeat counters twice, watch apart.
-func liveRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, watch time.Duration) (alive []string, err error) {
+// liveRelays returns the ids of the relays that are alive. It reads their heartbeat counters twice, with interval in
+// between. A relay is alive if its counter has changed, or if it is new.
+func liveRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, interval time.Duration) (alive []string, err error) {
 	before, err := s.Status(ctx)
 	if err != nil || len(before.Relays) == 0 {
 		return nil, err
 	}
-	if watch <= 0 {
-		return nil, cmdutil.Usagef("--watch must be a length of time, not %v", watch)
+	if interval <= 0 {
+		return nil, cmdutil.Usagef("--watch must be a length of time, not %v", interval)
 	}
-	r.Notef("watching for %v which relays are alive", watch)
+	r.Notef("watching for %v which relays are alive", interval)
 	select {
-	case <-time.After(watch):
+	case <-time.After(interval):
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	after, err := s.Status(ctx)
 	for _, relay := range after.Relays {
-		hasSameBeat := func(was store.Relay) bool { return was.ID == relay.ID && was.Beat == relay.Beat }
-		if !slices.ContainsFunc(before.Relays, hasSameBeat) {
+		wasUnchanged := func(was store.Relay) bool { return was.ID == relay.ID && was.Beat == relay.Beat }
+		if !slices.ContainsFunc(before.Relays, wasUnchanged) {
 			alive = append(alive, relay.ID)
 		}
 	}

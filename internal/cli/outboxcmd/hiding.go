@@ -14,8 +14,8 @@ import (
 // A command must not print credentials, nor the fields and headers that the configuration hides. The rules for that
 // work on a broker's message, so this file turns a database row into one, masks it, and copies the result back.
 
-// notOnlyBody is the onlyBody argument of a list, which has no --body.
-const notOnlyBody = false
+// withoutBodyFlag is the onlyBody argument of a list, which has no --body.
+const withoutBodyFlag = false
 
 // maskFunc returns the function that masks a message for the command's output. Scripts need whole messages, so with
 // --body or in JSON it leaves credentials in, and masks only secret messages and what HOLDFAST_CONFIG hides.
@@ -34,9 +34,9 @@ func maskedAside(r *cmdutil.Runtime, a store.Aside, onlyBody bool) store.Aside {
 		Origin: broker.Origin{Exchange: a.Exchange, Key: a.Key, Queue: a.Queue},
 	}}
 	a.Note = r.Hiding().Text(m, a.Note)
-	if shown := maskFunc(r, onlyBody)(m); shown != m {
-		a.Payload = shown.Message.Body
-		a.Headers = typed.Marshal(shown.Message.Headers)
+	if masked := maskFunc(r, onlyBody)(m); masked != m { // the same pointer means that nothing is hidden
+		a.Payload = masked.Message.Body
+		a.Headers = typed.Marshal(masked.Message.Headers)
 	}
 	return a
 }

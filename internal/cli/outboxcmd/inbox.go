@@ -106,16 +106,16 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	}
 	defer failureStore.Close()
 	retention := inbox.Retention{Keep: f.keep, OldestParked: failures.New(failureStore).OldestParked(b, f.queues...)}
-	n, err := f.pruneEach(ctx, s, retention)
-	removed := "removed " + textfmt.Count(n, "record")
+	removedCount, err := f.pruneEach(ctx, s, retention)
+	summary := "removed " + textfmt.Count(removedCount, "record")
 	if err != nil {
-		return fmt.Errorf("%s: %w", removed, withOtherStoreAdvice(err))
+		return fmt.Errorf("%s: %w", summary, withOtherStoreAdvice(err))
 	}
-	r.NoteEmbeddedFolder()
-	if n == 0 {
+	r.NoteEmbeddedFolder() // an embedded broker with a relative folder may be another one than the user meant
+	if removedCount == 0 {
 		r.Notef("records are removed once in 24 hours, from the second day on, unless a parked message may need them")
 	}
-	return r.PrintResult(rowsResult{"result", "pruned", n, noneKept}, removed, noneKept, noneMissing)
+	return r.PrintResult(rowsResult{"result", "pruned", removedCount, noneKept}, summary, noneKept, noneMissing)
 }
 
 func (f *inboxPruneFlags) pruneEach(ctx context.Context, s store.Inbox, retention inbox.Retention) (removed int, err error) {
@@ -142,22 +142,22 @@ func withOtherStoreAdvice(err error) error {
 // so at every run, and not only when pruning is due.
 func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 	const mustMatch = "nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer"
-	sources, err := optional.SourceNames(ctx, b, f.queues)
+	sources, err := optional.SourceNames(ctx, b, f.queues) // the names under which the queues' consumers park
 	if err != nil {
 		return fmt.Errorf("nothing was removed: %w", err)
 	}
 	for _, queue := range sources {
-		found, _ := optional.FindParkedQueues(ctx, b, queue) // OldestParked reports what this cannot read
-		if err := queues.CheckNotParkedElsewhere(queue, found); err != nil {
+		parkedQueues, _ := optional.FindParkedQueues(ctx, b, queue) // OldestParked reports what this cannot read
+		if err := queues.CheckNotParkedElsewhere(queue, parkedQueues); err != nil {
 			return cmdutil.Usagef("%s: %w", mustMatch, err)
 		}
-		parked, _ := b.ParkedPlace(queue)
-		for _, name := range []string{queue, parked} {
-			if _, err := b.Depth(ctx, name); err != nil {
+		parkedName, _ := b.ParkedPlace(queue)
+		for _, name := range []string{queue, parkedName} {
+			if _, err := b.Depth(ctx, name); err != nil { // only to check that the queue exists
 				return fmt.Errorf("%s: %w", mustMatch, err)
 			}
 		}
-		if found.Missing { // on JetStream, Depth succeeds for a missing parked queue if its source exists
+		if parkedQueues.Missing { // on JetStream, Depth succeeds for a missing parked queue if its source exists
 			return cmdutil.Usagef("%s: none has run on %s in this namespace", mustMatch, queue)
 		}
 	}
@@ -165,17 +165,17 @@ func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 }
 
 func (f *inboxPruneFlags) warnOfUnknownConsumer(ctx context.Context, r *cmdutil.Runtime, s store.Inbox) error {
-	all, err := s.Inboxes(ctx)
+	inboxes, err := s.Inboxes(ctx)
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, in := range all {
-		names = append(names, in.Consumer)
+	var known []string
+	for _, in := range inboxes {
+		known = append(known, in.Consumer)
 	}
 	for _, name := range f.consumers {
-		if !slices.Contains(names, name) {
-			r.Warnf("the inbox has no records of this consumer: %q; its consumers are %q", name, names)
+		if !slices.Contains(known, name) {
+			r.Warnf("the inbox has no records of this consumer: %q; its consumers are %q", name, known)
 		}
 	}
 	return nil
@@ -196,9 +196,10 @@ func (f *inboxPruneFlags) openFailureStore(ctx context.Context, r *cmdutil.Runti
 		if err := fromFile.CheckForFailureStore(); err != nil {
 			return nil, fmt.Errorf("store.url in HOLDFAST_CONFIG: %w", err)
 		}
+		// The file's URL comes first, then that of the environment, and then the inbox's.
 		fromFile.URL = cmp.Or(r.FlagOrEnv(fromFile.URL, cmdutil.StoreVariables), config.URL)
 		config = fromFile
 	}
-	config.Existing = true
+	config.Existing = true // refuse a missing SQLite file, instead of creating an empty one
 	return r.OpenStore(ctx, config)
 }

@@ -73,7 +73,7 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	var oldServer schema.OldServer
 	pending, err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { oldServer = old }), s)
 	// On an old MariaDB, the procedure with which other languages add rows fails, but relays and Go services work. So a
-	// server's age alone fails the command only with --check.
+	// server that lacks a feature (Fails) is by itself an error only with --check.
 	if oldServer.Fails && f.check {
 		return fmt.Errorf("%w: the server is too old: %s", store.ErrConfig, oldServer.Problem)
 	}
@@ -136,18 +136,19 @@ func (p pendingMigrations) report(r *cmdutil.Runtime) error {
 func (f *migrateFlags) dropTables(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 	err := warnOfLosses(ctx, r, s)
 	switch {
-	case cmdutil.IsAny(err, store.ErrSchema):
+	case cmdutil.IsAny(err, store.ErrSchema): // tables that are not as expected can still be removed
 		r.Warnf("the tables cannot be read: %v", err)
 	case err != nil:
 		return err
 	}
+	// Without a terminal, Confirm succeeds without asking.
 	if !r.Yes && !r.StdinTerminal {
 		return cmdutil.Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 	}
 	if err := r.Confirm(ctx, "Remove the tables and everything in them? This cannot be undone."); err != nil {
 		return err
 	}
-	if err := s.Rollback(ctx); err != nil {
+	if err := s.Rollback(ctx); err != nil { // undoes the migrations, not a transaction
 		return err
 	}
 	r.Notef("the tables are gone")
@@ -163,7 +164,7 @@ func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 	if rows > 0 {
 		r.Warnf("%s of the outbox were never published and would be lost", textfmt.Count(rows, "row"))
 	}
-	groups, err := s.AsideReasons(ctx)
+	groups, err := s.AsideReasons(ctx) // the messages that consumers have stored because they cannot apply them yet
 	aside := 0
 	for _, g := range groups {
 		aside += g.Count

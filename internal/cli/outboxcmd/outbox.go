@@ -22,7 +22,7 @@ func NewOutbox(r *cmdutil.Runtime) *cobra.Command {
 	db.Add(cmd)
 	cmd.AddCommand(newOutboxStatus(r, &db), newOutboxList(r, &db), newOutboxShow(r, &db), newOutboxRearm(r, &db),
 		newOutboxRelease(r, &db), newOutboxRepublish(r, &db), newOutboxPrune(r, &db))
-	cmd.AddCommand(newOutboxStuck(r, &db))
+	cmd.AddCommand(newOutboxStuck(r, &db)) // deprecated and hidden
 	return cmd
 }
 
@@ -39,14 +39,14 @@ func newOutboxList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 				return err
 			}
 			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
-				if r.CSV() {
+				if r.CSV() { // has all rows, unless the user has typed --limit
 					return writeRowsCSV(cmd.Context(), r, s, filter, cmdutil.GivenLimit(cmd, filter.Limit))
 				}
 				rows, err := s.List(cmd.Context(), filter)
 				if err != nil {
 					return err
 				}
-				if err := showRows(r, rows); err != nil {
+				if err := printRowList(r, rows); err != nil {
 					return err
 				}
 				if len(rows) == 0 {
@@ -64,30 +64,30 @@ func newOutboxList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 }
 
 func newOutboxShow(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	var body bool
+	var onlyBody bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show everything about one row",
-		Args:  oneID,
+		Args:  requireOneID,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				row, err := s.Row(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
-				row = maskedRow(r, row, body)
-				if body {
+				row = maskedRow(r, row, onlyBody)
+				if onlyBody {
 					return r.WriteBody(row.Payload)
 				}
-				return showRow(r, row)
+				return printRowDetails(r, row)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&body, "body", false, "write only the payload: the exact bytes, or escaped text on a terminal")
+	cmd.Flags().BoolVar(&onlyBody, "body", false, "write only the payload: the exact bytes, or escaped text on a terminal")
 	return cmd
 }
 
-func oneID(_ *cobra.Command, args []string) error {
+func requireOneID(_ *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return errors.New("this needs one id, as 'list' shows it")
 	}

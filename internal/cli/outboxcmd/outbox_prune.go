@@ -17,12 +17,12 @@ import (
 )
 
 type pruneFlags struct {
-	older   time.Duration
-	batch   int    // rows in one transaction
-	archive string // the path of a new file; empty for no archive
+	olderThan time.Duration
+	batch     int    // rows in one transaction
+	archive   string // the path of a new file; empty for no archive
 }
 
-const defaultBatch = 1000
+const defaultPruneBatchSize = 1000
 
 func newOutboxPrune(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	var f pruneFlags
@@ -33,8 +33,8 @@ func newOutboxPrune(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 		Args:    cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case f.older < 0:
-				return cmdutil.Usagef("--older-than must be an age, not %v", f.older)
+			case f.olderThan < 0:
+				return cmdutil.Usagef("--older-than must be an age, not %v", f.olderThan)
 			case f.batch < 1:
 				return cmdutil.Usagef("--batch must be a number of rows, not %d", f.batch)
 			}
@@ -42,8 +42,8 @@ func newOutboxPrune(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&f.older, "older-than", store.Keep, "remove rows published longer ago than this `AGE`")
-	flags.IntVar(&f.batch, "batch", defaultBatch, "remove `N` rows in one transaction")
+	flags.DurationVar(&f.olderThan, "older-than", store.Keep, "remove rows published longer ago than this `AGE`")
+	flags.IntVar(&f.batch, "batch", defaultPruneBatchSize, "remove `N` rows in one transaction")
 	flags.StringVar(&f.archive, "archive", "", "first write each row as a JSON line to this new `FILE`; an existing file is never overwritten")
 	return cmd
 }
@@ -56,25 +56,26 @@ func (f *pruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 			return err
 		}
 		defer func() { _ = out.Close() }() // every batch was synced
-		archiveBatch = func(rows []store.Row) error { return writeRows(out, rows) }
+		archiveBatch = func(rows []store.Row) error { return appendToArchive(out, rows) }
 	}
 	total := 0
 	for {
-		n, err := s.Prune(ctx, f.older, f.batch, archiveBatch)
+		n, err := s.Prune(ctx, f.olderThan, f.batch, archiveBatch)
 		total += n
 		if err != nil {
 			r.Notef("removed %s before this:", textfmt.Count(total, "row"))
 			return err
 		}
-		if n < f.batch {
+		if n < f.batch { // that was the last batch
 			text := fmt.Sprintf("removed %s", textfmt.Count(total, "published row"))
 			return r.PrintResult(rowsResult{"result", "pruned", total, noneKept}, text, noneKept, noneMissing)
 		}
 	}
 }
 
-// writeRows appends rows to the archive. It returns only when they are on disk, because the database removes them next.
-func writeRows(out *os.File, rows []store.Row) error {
+// appendToArchive appends rows to the archive. It returns only when they are on disk, because the database removes them
+// next.
+func appendToArchive(out *os.File, rows []store.Row) error {
 	w := bufio.NewWriter(out)
 	lines := json.NewEncoder(w)
 	for _, row := range rows {

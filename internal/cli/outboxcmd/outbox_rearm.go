@@ -16,8 +16,8 @@ import (
 // holdfast outbox release skips them, so that the rows which wait behind them are published. Both select the rows, ask,
 // and then change exactly the selected ones.
 
-// rearmFlags are the flags of rearm and of release.
-type rearmFlags struct {
+// failedRowFlags are the flags of rearm and of release.
+type failedRowFlags struct {
 	selector rowFlags
 	all      bool
 	dryRun   bool
@@ -25,7 +25,7 @@ type rearmFlags struct {
 }
 
 func newOutboxRearm(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	var f rearmFlags
+	var f failedRowFlags
 	cmd := &cobra.Command{
 		Use:   "rearm [ID…]",
 		Short: "Retry publishing failed rows",
@@ -37,7 +37,7 @@ func newOutboxRearm(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			filter, err := f.filter(ids)
 			if err == nil {
-				err = f.applyState(r, &filter)
+				err = f.applyDeprecatedState(r, &filter)
 			}
 			if err != nil {
 				return err
@@ -51,7 +51,7 @@ func newOutboxRearm(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 }
 
 func newOutboxRelease(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	var f rearmFlags
+	var f failedRowFlags
 	cmd := &cobra.Command{
 		Use:   "release [ID…]",
 		Short: "Publish the rows that wait behind failed ones",
@@ -71,13 +71,13 @@ func newOutboxRelease(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command
 	return cmd
 }
 
-func (f *rearmFlags) add(cmd *cobra.Command) {
-	f.selector.addFilters(cmd)
+func (f *failedRowFlags) add(cmd *cobra.Command) {
+	f.selector.addFiltersExceptState(cmd)
 	cmd.Flags().BoolVar(&f.all, "all", false, "take all failed rows; without it, name ids or a filter")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the rows and change nothing")
 }
 
-func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
+func (f *failedRowFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
 	filter.Holding = true // only the rows behind which others wait
 	rows, err := s.List(ctx, filter)
 	if err != nil {
@@ -87,7 +87,7 @@ func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Ou
 		r.Notef("these are the first %d only: see --limit, or run it again", filter.Limit)
 	}
 	if f.dryRun {
-		if err := showRows(r, rows); err != nil {
+		if err := printRowList(r, rows); err != nil {
 			return err
 		}
 		r.Notef("dry run: would release %s", textfmt.Count(len(rows), "row"))
@@ -98,7 +98,7 @@ func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Ou
 			return err
 		}
 	}
-	n, err := changeListed(ctx, rows, s.Release)
+	n, err := changeByID(ctx, rows, s.Release)
 	if err != nil {
 		return err
 	}
@@ -108,8 +108,8 @@ func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Ou
 	return r.PrintResult(rowsResult{"result", "released", n, unchanged}, text, unchanged, missingIDs)
 }
 
-func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
-	f.selector.state = string(store.Failed)
+func (f *failedRowFlags) filter(ids []string) (store.Filter, error) {
+	f.selector.state = string(store.Failed) // both commands change failed rows, so add does not register --state
 	filter, err := f.selector.filter(ids)
 	switch {
 	case err != nil:
@@ -120,7 +120,7 @@ func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
 	return filter, nil
 }
 
-func (f *rearmFlags) rearm(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
+func (f *failedRowFlags) rearm(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
 	rows, err := s.List(ctx, filter)
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func (f *rearmFlags) rearm(ctx context.Context, r *cmdutil.Runtime, s store.Outb
 		}
 	}
 	if f.dryRun {
-		if err := showRows(r, rows); err != nil {
+		if err := printRowList(r, rows); err != nil {
 			return err
 		}
 		r.Notef("dry run: would rearm at most %s", textfmt.Count(len(rows), "row"))
@@ -149,12 +149,12 @@ func (f *rearmFlags) rearm(ctx context.Context, r *cmdutil.Runtime, s store.Outb
 			return err
 		}
 	}
-	n, err := changeListed(ctx, rows, s.Rearm)
+	n, err := changeByID(ctx, rows, s.Rearm)
 	if err != nil {
 		return err
 	}
 	unchanged := len(rows) - n
-	missingIDs := len(filter.IDs) - len(rows)
+	missingIDs := len(filter.IDs) - len(rows) // may be negative, as in release
 	text := fmt.Sprintf("armed %s again%s", textfmt.Count(n, "row"), movedMeanwhileSuffix(unchanged))
 	return r.PrintResult(rowsResult{"result", "rearmed", n, unchanged}, text, unchanged, missingIDs)
 }

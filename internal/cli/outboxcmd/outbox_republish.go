@@ -72,7 +72,7 @@ func republish(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter s
 	hasExpired := func(row store.Row) bool { return !row.Expires.IsZero() && row.Expires.Before(r.Now()) }
 	rows = slices.DeleteFunc(rows, hasExpired)
 	if dryRun {
-		if err := showRows(r, rows); err != nil {
+		if err := printRowList(r, rows); err != nil {
 			return err
 		}
 		r.Notef("dry run: would publish %s again", textfmt.Count(len(rows), "row"))
@@ -82,7 +82,7 @@ func republish(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter s
 	if err := r.Confirm(ctx, "Publish %s again, to every consumer of %s?", textfmt.Count(len(rows), "row"), describeRepublished(filter)); err != nil {
 		return err
 	}
-	n, err := changeListed(ctx, rows, s.Republish)
+	n, err := changeByID(ctx, rows, s.Republish)
 	if err != nil {
 		return err
 	}

@@ -92,12 +92,13 @@ func confirmedKeys(row store.Row) []string {
 	return keys
 }
 
-// showRows prints rows as a table or as JSON.
-func showRows(r *cmdutil.Runtime, rows []store.Row) error {
+// printRowList prints rows as a table or as JSON. The table has no payloads or headers, so hidden values are masked
+// only for JSON.
+func printRowList(r *cmdutil.Runtime, rows []store.Row) error {
 	t := render.Table{Headers: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, Shrinkable: []int{2, 3}}
 	for _, row := range rows {
 		if r.JSON() {
-			if err := r.EmitJSON(newRowLine(maskedRow(r, row, notOnlyBody))); err != nil {
+			if err := r.EmitJSON(newRowLine(maskedRow(r, row, withoutBodyFlag))); err != nil {
 				return err
 			}
 			continue
@@ -112,8 +113,8 @@ func showRows(r *cmdutil.Runtime, rows []store.Row) error {
 	return r.PrintTable(&t)
 }
 
-// showRow prints all fields of one row.
-func showRow(r *cmdutil.Runtime, row store.Row) error {
+// printRowDetails prints all fields of one row. The caller has masked its hidden values with [maskedRow].
+func printRowDetails(r *cmdutil.Runtime, row store.Row) error {
 	if r.JSON() {
 		return r.EmitJSON(newRowLine(row))
 	}

@@ -32,7 +32,7 @@ func newOutboxStatus(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command 
 					return err
 				}
 				if r.JSON() {
-					return emitStatus(r, status)
+					return emitStatusJSON(r, status)
 				}
 				return printStatus(r, status)
 			})
@@ -84,7 +84,7 @@ type blockerLine struct {
 	Query       string  `json:"query"`
 }
 
-func emitStatus(r *cmdutil.Runtime, status store.Status) error {
+func emitStatusJSON(r *cmdutil.Runtime, status store.Status) error {
 	var errs []error
 	for _, g := range status.Groups {
 		errs = append(errs, r.EmitJSON(groupLine{"group", g.State, g.Destination, g.Class, g.Count, g.Oldest.Seconds(), g.Holding}))
@@ -104,9 +104,9 @@ func emitStatus(r *cmdutil.Runtime, status store.Status) error {
 
 // lanesByRelay counts the lanes of each relay, by its id. A lane is a partition of the outbox, which one relay at a
 // time leases and publishes.
-func lanesByRelay(s store.Standing) map[string]int {
+func lanesByRelay(relaysAndLeases store.Standing) map[string]int {
 	lanes := map[string]int{}
-	for _, lease := range s.Leases {
+	for _, lease := range relaysAndLeases.Leases {
 		lanes[lease.Relay]++
 	}
 	return lanes
@@ -134,7 +134,7 @@ func printStatus(r *cmdutil.Runtime, status store.Status) error {
 			render.Printable(w.State), render.Age(w.Since, r.Now()), textfmt.Count(w.Rows, "row"))
 	}
 	printRelays(r, status)
-	for _, b := range status.Blockers {
+	for _, b := range status.Blockers { // open transactions that delay the publication of rows
 		if b.PID == 0 { // a prepared transaction has no process, and Application is its name
 			fmt.Fprintf(r.Stdout, "rows wait for a transaction that %s prepared %s ago: COMMIT PREPARED or ROLLBACK PREPARED '%s'\n",
 				render.Printable(render.OrDash(b.User)), textfmt.Age(b.Age), strings.ReplaceAll(render.Printable(b.Application), "'", "''"))

@@ -19,7 +19,7 @@ import (
 
 type relayFlags struct {
 	store      cmdutil.StoreFlags
-	relay      outbox.RelayConfig
+	config     outbox.RelayConfig
 	routes     app.RelayRoutes
 	healthAddr string
 	untilIdle  time.Duration // stop after this long without work; 0 runs until a signal
@@ -48,7 +48,7 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 	}
 	f.store.Add(cmd)
 	flags := cmd.Flags()
-	config := &f.relay
+	config := &f.config
 	flags.StringArrayVar(&f.routes.Strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
 	flags.StringArrayVar(&f.routes.Optional, "optional", nil, "the events of this `EXCHANGE` may have no subscriber: a row that no queue takes counts as published (repeatable)")
 	flags.BoolVar(&f.routes.Declare, "declare", false, "create the exchanges that rows name, if they are missing")
@@ -73,9 +73,9 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if err != nil {
 		return err
 	}
-	f.relay.Logger = logger
-	f.routes.ApplyTo(&f.relay)
-	const sharedParked = false
+	f.config.Logger = logger
+	f.routes.ApplyTo(&f.config)
+	const sharedParked = false // says where failed messages are parked, and a relay parks none
 	return f.store.WithStore(ctx, r, func(s app.Store) error {
 		return r.WithBrokerCreated(ctx, sharedParked, func(b app.Broker) error {
 			metrics, err := daemon.NewMetrics(r.Version)
@@ -83,13 +83,13 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 				return err
 			}
 			defer metrics.Shutdown()
-			f.relay.Outbox = s
-			f.relay.Broker = b
-			runReaper, err := f.deprecated.apply(&f.relay)
+			f.config.Outbox = s
+			f.config.Broker = b
+			runReaper, err := f.deprecated.apply(&f.config)
 			if err != nil {
 				return cmdutil.AsUsage(err)
 			}
-			relay, err := outbox.NewRelay(f.relay)
+			relay, err := outbox.NewRelay(f.config)
 			if err != nil {
 				return cmdutil.AsUsage(err)
 			}
@@ -153,18 +153,18 @@ func waitIdle(ctx context.Context, relay *outbox.Relay, idleFor time.Duration) {
 	ticks := time.NewTicker(17 * time.Millisecond) // an odd period, to stay out of step with the relay's polls
 	defer ticks.Stop()
 	var idleSince time.Time
-	claimed := relay.Status().Books.Claimed
+	rowsClaimed := relay.Status().Books.Claimed // Books are the relay's counters
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks.C:
 		}
-		switch s := relay.Status(); {
-		case s.Books.Claimed != claimed, s.State.Symptom() != "": // it has taken rows, or cannot work
-			claimed = s.Books.Claimed
+		switch status := relay.Status(); {
+		case status.Books.Claimed != rowsClaimed, status.State.Symptom() != "": // it has taken rows, or cannot work
+			rowsClaimed = status.Books.Claimed
 			idleSince = time.Time{}
-		case s.State != outbox.RelayIdle: // it may only be making an empty claim, so leave the clock as it is
+		case status.State != outbox.RelayIdle: // it may only be making an empty claim, so leave the clock as it is
 		case idleSince.IsZero():
 			idleSince = time.Now()
 		case time.Since(idleSince) >= idleFor:

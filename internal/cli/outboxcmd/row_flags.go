@@ -22,22 +22,22 @@ type rowFlags struct {
 	defaultExchange bool   // --destination '' was given
 	class           string // of a row's last failure
 	eventType       string
-	older           time.Duration
+	olderThan       time.Duration
 	limit           int
 }
 
 // add registers --state and the other filters.
 func (f *rowFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+textfmt.Or(rowStates))
-	f.addFilters(cmd)
+	f.addFiltersExceptState(cmd)
 }
 
-func (f *rowFlags) addFilters(cmd *cobra.Command) {
+func (f *rowFlags) addFiltersExceptState(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	addDestination(cmd, &f.destination, &f.defaultExchange)
 	flags.StringVar(&f.class, "class", "", "only rows whose last failure has this `CLASS`: "+textfmt.Or(rowClasses))
 	flags.StringVar(&f.eventType, "type", "", "only rows with this event `TYPE`")
-	flags.DurationVar(&f.older, "older-than", 0, "only rows written longer ago than this `AGE`, such as 90s or 2h")
+	flags.DurationVar(&f.olderThan, "older-than", 0, "only rows written longer ago than this `AGE`, such as 90s or 2h")
 	flags.IntVar(&f.limit, "limit", cmdutil.DefaultListLimit, "at most `N` rows")
 }
 
@@ -60,13 +60,14 @@ var (
 	rowStates = []store.State{store.Pending, store.Publishing, store.Published, store.Failed, "all"}
 )
 
+// filter validates the flags, and returns the store's filter for them and for ids.
 func (f *rowFlags) filter(ids []string) (store.Filter, error) {
 	out := store.Filter{
 		IDs: ids, State: store.State(f.state), Destination: f.destination, NoDestination: f.defaultExchange, Class: store.Class(f.class),
-		Type: f.eventType, Before: f.older, Limit: f.limit,
+		Type: f.eventType, Before: f.olderThan, Limit: f.limit,
 	}
 	if f.state == "all" {
-		out.State = ""
+		out.State = "" // the store's way to say any state
 	}
 	switch {
 	case out.State != "" && !slices.Contains(rowStates, out.State):
@@ -75,13 +76,13 @@ func (f *rowFlags) filter(ids []string) (store.Filter, error) {
 		return out, cmdutil.Usagef("--class must be %s, not %q", textfmt.Or(rowClasses), f.class)
 	case f.limit < 1:
 		return out, cmdutil.Usagef("--limit must be a number of rows, not %d", f.limit)
-	case f.older < 0:
-		return out, cmdutil.Usagef("--older-than must be an age, not %v", f.older)
+	case f.olderThan < 0:
+		return out, cmdutil.Usagef("--older-than must be an age, not %v", f.olderThan)
 	}
 	return out, nil
 }
 
 // hasFilter reports whether a flag other than --state selects rows.
 func (f *rowFlags) hasFilter() bool {
-	return f.destination != "" || f.defaultExchange || f.class != "" || f.eventType != "" || f.older > 0
+	return f.destination != "" || f.defaultExchange || f.class != "" || f.eventType != "" || f.olderThan > 0
 }

@@ -82,7 +82,7 @@ func printAsideReasons(ctx context.Context, r *cmdutil.Runtime, db *cmdutil.Stor
 	})
 }
 
-// asideFlags select messages that were set aside.
+// asideFlags select messages that were set aside. The filter's Before and Since are ages, not times.
 type asideFlags struct {
 	store.AsideFilter
 }
@@ -130,25 +130,26 @@ func newAsideDrop(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			ctx := cmd.Context()
 			return db.WithTables(ctx, r, func(s app.Store) error {
+				// Without a terminal, Confirm succeeds without asking.
 				if !r.Yes && !r.StdinTerminal {
 					return cmdutil.Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 				}
 				if err := r.Confirm(ctx, "Remove %s for good? This cannot be undone.", textfmt.Count(len(ids), "message")); err != nil {
 					return err
 				}
-				n := 0
+				droppedCount := 0
 				for _, id := range ids {
 					dropped, err := s.DropAside(ctx, id)
 					if err != nil {
 						return err
 					}
 					if dropped {
-						n++
+						droppedCount++
 					}
 				}
-				missingIDs := len(ids) - n
-				text := fmt.Sprintf("removed %s", textfmt.Count(n, "message"))
-				return r.PrintResult(rowsResult{"result", "dropped", n, missingIDs}, text, noneKept, missingIDs)
+				missingIDs := len(ids) - droppedCount
+				text := fmt.Sprintf("removed %s", textfmt.Count(droppedCount, "message"))
+				return r.PrintResult(rowsResult{"result", "dropped", droppedCount, missingIDs}, text, noneKept, missingIDs)
 			})
 		},
 	}

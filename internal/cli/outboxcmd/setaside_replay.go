@@ -31,7 +31,7 @@ type asideReplayFlags struct {
 	dryRun      bool
 
 	// These two differ for the deprecated setaside redrive, which shares the rest.
-	verb   string // in the JSON result
+	verb   string // "replayed" or "redriven", for the JSON result
 	replay asideReplayFunc
 }
 
@@ -105,23 +105,23 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 			return err
 		}
 		progress := r.NewProgress("gave back", len(rows))
-		id, done, err := f.replay(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{
+		replayID, outcome, err := f.replay(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{
 			Queue: f.toQueue,
-			Moved: func(done triage.AsideOutcome) {
-				progress.Draw(func(now time.Time) string { return progress.Text(done.Moved, now) })
+			Moved: func(outcome triage.AsideOutcome) {
+				progress.Draw(func(now time.Time) string { return progress.Text(outcome.Moved, now) })
 			},
-			Failed: func(id string, err error) {
+			Failed: func(rowID string, err error) {
 				progress.Clear()
-				r.Warnf("%s stays: %s", id, cmdutil.WordRefusals(err.Error()))
+				r.Warnf("%s stays: %s", rowID, cmdutil.WordRefusals(err.Error()))
 			},
 		})
 		progress.Clear()
 
 		// Print the result also after an error, because some messages may have moved.
-		text := fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, textfmt.Count(done.Total, "message"), id)
-		notMoved := done.Gone + done.Failed // somebody else has taken them, or no copy has arrived
-		missingIDs := len(filter.IDs) - done.Total
-		resultErr := r.PrintResult(asideResult{"result", f.verb, id, done}, text, notMoved, missingIDs)
+		text := fmt.Sprintf("gave back %d of %s; replay id %s", outcome.Moved, textfmt.Count(outcome.Total, "message"), replayID)
+		notMoved := outcome.Gone + outcome.Failed     // somebody else has taken them, or no copy has arrived
+		missingIDs := len(filter.IDs) - outcome.Total // may be negative if no ids were given, which counts as none
+		resultErr := r.PrintResult(asideResult{"result", f.verb, replayID, outcome}, text, notMoved, missingIDs)
 		return cmp.Or(err, resultErr)
 	})
 }
@@ -137,7 +137,7 @@ func (f *asideReplayFlags) newChecker(r *cmdutil.Runtime, b app.Broker) (*moves.
 // runDry lists the messages. With a broker, it also runs the replay through a checker that publishes and removes
 // nothing.
 func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s store.SetAsides, rows []store.Aside) error {
-	if err := showAsides(r, rows); err != nil {
+	if err := printAsideList(r, rows); err != nil {
 		return err
 	}
 	f.printDestinations(r, rows)
@@ -157,7 +157,7 @@ func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s sto
 		}
 		warnStays := func(id string, err error) { r.Warnf("%s would stay: %s", id, cmdutil.WordRefusals(err.Error())) }
 		_, outcome, err := moves.ReplayAsides(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{Queue: f.toQueue, Failed: warnStays})
-		if checker.TakeRefusal() != "" { // a real run would have been refused
+		if checker.TakeRefusal() != "" { // a risk would have stopped a real run as a whole
 			outcome.Moved = 0
 		}
 		if err == nil {

@@ -34,7 +34,7 @@ func newAsideList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 				return err
 			}
 			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
-				if r.CSV() {
+				if r.CSV() { // has all rows, unless the user has typed --limit
 					return writeAsidesCSV(cmd.Context(), r, s, filter, cmdutil.GivenLimit(cmd, filter.Limit))
 				}
 				rows, err := s.Asides(cmd.Context(), filter)
@@ -44,7 +44,7 @@ func newAsideList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 				if len(rows) == 0 {
 					r.Notef("there is no such message")
 				}
-				return showAsides(r, rows)
+				return printAsideList(r, rows)
 			})
 		},
 	}
@@ -52,10 +52,10 @@ func newAsideList(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 	return cmd
 }
 
-func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
+func printAsideList(r *cmdutil.Runtime, rows []store.Aside) error {
 	t := render.Table{Headers: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, Shrinkable: []int{1, 4, 5}}
 	for _, a := range rows {
-		a = maskedAside(r, a, notOnlyBody)
+		a = maskedAside(r, a, withoutBodyFlag)
 		if r.JSON() {
 			if err := r.EmitJSON(newAsideLine(a)); err != nil {
 				return err
@@ -72,33 +72,33 @@ func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
 }
 
 func newAsideShow(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	var body bool
+	var onlyBody bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show everything about one message",
-		Args:  oneID,
+		Args:  requireOneID,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				a, err := s.Aside(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
-				a = maskedAside(r, a, body)
+				a = maskedAside(r, a, onlyBody)
 				switch {
-				case body:
+				case onlyBody:
 					return r.WriteBody(a.Payload)
 				case r.JSON():
 					return r.EmitJSON(newAsideLine(a))
 				}
-				return showAside(r, a)
+				return printAsideDetails(r, a)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&body, "body", false, "write only the payload: the exact bytes, or escaped text on a terminal")
+	cmd.Flags().BoolVar(&onlyBody, "body", false, "write only the payload: the exact bytes, or escaped text on a terminal")
 	return cmd
 }
 
-func showAside(r *cmdutil.Runtime, a store.Aside) error {
+func printAsideDetails(r *cmdutil.Runtime, a store.Aside) error {
 	out := render.Details{W: r.Stdout}
 	fmt.Fprintln(out.W, r.Heading(render.Printable(fmt.Sprintf("%s %s", a.ID, a.Reason))))
 	out.Field("consumer", a.Consumer)
@@ -158,7 +158,7 @@ func newAsideLine(a store.Aside) asideLine {
 		Replays: a.Replays, ReplayedAt: optionalTime(a.ReplayedAt), Payload: a.Payload,
 		Redrives: a.Replays, RedrivenAt: optionalTime(a.ReplayedAt),
 	}
-	if headers, err := typed.Unmarshal(a.Headers); err == nil {
+	if headers, err := typed.Unmarshal(a.Headers); err == nil { // headers that cannot be decoded are left out
 		line.Headers = typed.Table(headers)
 	}
 	if utf8.Valid(a.Payload) {

@@ -19,20 +19,20 @@ import (
 // SidecarStore is the setting "store" of the sidecar, holdfast consume. With it, the sidecar also publishes the
 // service's outbox and prunes its inbox, so that a service in Python or Node needs no second process and no hourly job.
 type SidecarStore struct {
-	relays bool // whether it publishes the outbox
-	routes app.RelayRoutes
-	prune  inboxPruneFlags // also names the database; its consumers are empty unless the user asks for pruning
+	runsRelay bool // whether it publishes the outbox
+	routes    app.RelayRoutes
+	prune     inboxPruneFlags // also names the database; its consumers are empty unless the user asks for pruning
 }
 
 // ReadSidecarStore parses the setting, and reports any mistakes to v.
 func ReadSidecarStore(v settings.Value) *SidecarStore {
-	s := &SidecarStore{relays: true}
+	s := &SidecarStore{runsRelay: true}
 	db := &s.prune.db
 	v.Fields(settings.Fields{
 		"url":          func(v settings.Value) { db.URL = v.Secret() },
 		"schema":       func(v settings.Value) { db.Schema = v.Text() },
 		"prefix":       func(v settings.Value) { db.Prefix = v.Text() },
-		"relay":        func(v settings.Value) { s.relays = v.Bool() },
+		"relay":        func(v settings.Value) { s.runsRelay = v.Bool() },
 		"strict":       func(v settings.Value) { s.routes.Strict = v.Texts() },
 		"optional":     func(v settings.Value) { s.routes.Optional = v.Texts() },
 		"declare":      func(v settings.Value) { s.routes.Declare = v.Bool() },
@@ -42,7 +42,7 @@ func ReadSidecarStore(v settings.Value) *SidecarStore {
 	})
 	hasPruneOptions := s.prune.keep != 0 || len(s.prune.queues) > 0
 	if hasPruneOptions && len(s.prune.consumers) == 0 {
-		v.Fail("needs prune, with the names that your handlers give to once")
+		v.Fail("needs prune, with the names that your handlers give to once") // once is the handlers' call into the inbox
 	}
 	return s
 }
@@ -76,7 +76,7 @@ func (s *SidecarStore) Run(ctx context.Context, r *cmdutil.Runtime, sidecar Side
 	}
 	return s.prune.db.WithStore(ctx, r, func(tables app.Store) error {
 		config := service.Config{Broker: sidecar.Broker, Store: tables, Telemetry: sidecar.Telemetry, Tasks: []func(context.Context) error{consume}}
-		if s.relays {
+		if s.runsRelay {
 			config.Relay = &outbox.RelayConfig{Logger: sidecar.Logger}
 			s.routes.ApplyTo(config.Relay)
 		}
@@ -101,7 +101,7 @@ func (s *SidecarStore) retention(r *cmdutil.Runtime, sidecar Sidecar) inbox.Rete
 	prune := s.prune
 	prune.queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sidecar.Queues, prune.queues))))
 	oldestParked := func(ctx context.Context) (at time.Time, found bool, err error) {
-		sidecar.AwaitAttached(ctx)
+		sidecar.AwaitAttached(ctx) // checkQueues fails until the consumers have created their parked queues
 		if err := prune.checkQueues(ctx, sidecar.Broker); err != nil {
 			return at, false, err
 		}

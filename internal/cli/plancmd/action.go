@@ -46,7 +46,7 @@ type Action struct {
 
 // Run makes the plan for an action, shows it, asks, and starts it.
 func Run(ctx context.Context, session *storesession.Session, a Action) (err error) {
-	a.restrictOptions(session)
+	a.decideHeldAndWrappers(session)
 	if err := checkAction(session, &a); err != nil {
 		return err
 	}
@@ -86,10 +86,11 @@ func leavesOutMatches(p *failures.Plan) bool {
 	return len(p.Refused) > 0 || len(p.Taken) > 0 || p.Held.Missed()
 }
 
-// restrictOptions settles two options of a replay. It takes held messages, which are on the broker, only if a holdfast
-// serve has offered to send them; otherwise it calls NameHeld. It takes "wrappers", dead letters that look like an
-// error report around the real message, only if a person will see the preview and be asked.
-func (a *Action) restrictOptions(session *storesession.Session) {
+// decideHeldAndWrappers decides whether a replay takes two special kinds of message. Held messages wait on the broker
+// for a later try. The replay takes them only if a holdfast serve has offered to send them; otherwise NameHeld tells
+// the user of them. Wrappers are dead letters that look like an error report around the real message. It takes those
+// only if a person will see the preview and be asked.
+func (a *Action) decideHeldAndWrappers(session *storesession.Session) {
 	a.IncludeHeld = a.IncludeHeld && session.Snapshot.ReplaysHeld
 	a.AcceptWrappers = a.Kind == failures.Replay && session.StdinTerminal && !session.Yes
 	if !a.IncludeHeld && a.NameHeld != nil {
@@ -100,7 +101,8 @@ func (a *Action) restrictOptions(session *storesession.Session) {
 // checkAction refuses, before a plan is made, an action that could not be started.
 func checkAction(session *storesession.Session, a *Action) error {
 	exportsFirst := a.BeforeStart != nil
-	if exportsFirst { // a console does not offer that; its exports lack hidden values
+	if exportsFirst {
+		// A console's exports lack hidden values, so this needs direct access. Database fails for a console.
 		if _, err := session.Database("export --remove", "Export the messages, and then discard them"); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ func (c *planCommands) start() *cobra.Command {
 			return err
 		}
 		conditions := schedulePhrase(options.Schedule)
-		if options.DespiteFailures {
+		if options.DespiteFailures { // excludes the flags of a schedule, so conditions was empty
 			conditions = ", however many fail again"
 		}
 		// Print the warnings before the question: the preview may have come before serve had checked the target queues.
@@ -64,6 +64,7 @@ func (v *View) confirmationAcceptsOverflow() bool {
 	return queues.YesAcceptsOverflow(v.Plan.Risks(&v.Snapshot.Status)) && hasConfirmed
 }
 
+// approve returns holdfast plan approve. A plan that needs a second person's approval waits in the stage Asked.
 func (c *planCommands) approve() *cobra.Command {
 	var hash string
 	cmd := c.withWhyFlag(c.withWaitFlag(c.commandOnPlan("approve PLAN", "Approve someone else's plan, which starts it", func(ctx context.Context, v *View, _ []string) error {
@@ -89,8 +90,8 @@ func (c *planCommands) approve() *cobra.Command {
 	return cmd
 }
 
-// stopCommand makes pause or cancel. do is the method that the command calls.
-func (c *planCommands) stopCommand(use, short string, do func(storebackend.Plans, context.Context, int64, failures.Act) error) *cobra.Command {
+// pauseOrCancelCommand returns holdfast plan pause or cancel. do is the method that the command calls.
+func (c *planCommands) pauseOrCancelCommand(use, short string, do func(storebackend.Plans, context.Context, int64, failures.Act) error) *cobra.Command {
 	return c.withWhyFlag(c.commandOnPlan(use, short, func(ctx context.Context, v *View, _ []string) error {
 		if err := do(v.Plans, ctx, v.Plan.ID, v.AuditAction(c.why)); err != nil {
 			return err
@@ -145,22 +146,23 @@ func (c *planCommands) deployed() *cobra.Command {
 // announceRelease tells the plans that wait for a new release that the consumer of queue now runs one, which may start
 // them. With --broker, it tells only the plans of that broker.
 func announceRelease(ctx context.Context, session *storesession.Session, queue, release string) error {
-	scope, err := session.Scope.Limit("") // a filter that has at most conditions on the broker
+	// Limit narrows a filter to the broker of --broker. From an empty filter, it yields the store's names for that broker.
+	brokerFilter, err := session.Scope.Limit("")
 	if err != nil {
 		return err
 	}
-	brokers := scope.Values("broker")
+	brokers := brokerFilter.Values("broker")
 	if len(brokers) == 0 {
 		brokers = []string{""} // any broker
 	}
-	var plans int64
+	var plansTold int64
 	for _, name := range brokers {
 		n, err := session.Plans.AnnounceReleaseIn(ctx, failures.Source{Broker: name, Queue: queue}, release, session.AuditAction(""))
 		if err != nil {
 			return err
 		}
-		plans += n
+		plansTold += n
 	}
-	session.Notef("this release is new for %s", textfmt.Amount(plans, "scheduled plan"))
+	session.Notef("this release is new for %s", textfmt.Amount(plansTold, "scheduled plan"))
 	return nil
 }

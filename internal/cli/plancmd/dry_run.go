@@ -27,21 +27,21 @@ type dryRunLine struct {
 // dryRun prints what a replay or discard of stored messages would do, without making a plan. editDiff is the diff of an
 // edit that the person has just made to one message. rest, if it is not nil, adds the messages that are still on the
 // broker, and prints the total.
-func dryRun(ctx context.Context, session *storesession.Session, r failures.Request, editDiff []string, management *cmdutil.ManagementFlags, rest RestFunc) error {
+func dryRun(ctx context.Context, session *storesession.Session, request failures.Request, editDiff []string, management *cmdutil.ManagementFlags, rest RestFunc) error {
 	searchCtx, clearProgress := session.ShowSearch(ctx)
-	result, err := askForDryRun(searchCtx, session, r, management)
+	result, err := computeDryRun(searchCtx, session, request, management)
 	clearProgress()
 	if err != nil {
 		return err
 	}
-	if r.Edit != nil {
+	if request.Edit != nil {
 		result.Difference = editDiff
 	}
 	line := dryRunLine{
-		LineType: storesession.LineType{Type: "result"}, DryRun: result, Verb: string(r.Kind) + "ed", Dry: true,
-		Selects: r.Filter.Describe(session.Snapshot.At),
+		LineType: storesession.LineType{Type: "result"}, DryRun: result, Verb: string(request.Kind) + "ed", Dry: true,
+		Selects: request.Filter.Describe(session.Snapshot.At),
 	}
-	line.Compared, err = session.Messages.Compared(ctx, r.Filter, result.Sample)
+	line.Compared, err = session.Messages.Compared(ctx, request.Filter, result.Sample)
 	if err != nil {
 		return err
 	}
@@ -49,11 +49,12 @@ func dryRun(ctx context.Context, session *storesession.Session, r failures.Reque
 	if session.JSON() {
 		err = session.EmitJSON(line)
 	} else {
-		err = printDryRun(ctx, session, r, &line)
+		err = printDryRun(ctx, session, request, &line)
 	}
-	rest = rest.unlessLimitReached(result.Moved, r.Limit)
+	// Moved is how many messages the plan would take.
+	rest = rest.unlessLimitReached(result.Moved, request.Limit)
 	if err == nil && rest != nil {
-		return rest(ctx, int(result.Moved), nil)
+		return rest(ctx, int(result.Moved), nil) // without a start function, rest makes a dry run too
 	}
 	if err != nil || session.JSON() {
 		return err
@@ -62,17 +63,17 @@ func dryRun(ctx context.Context, session *storesession.Session, r failures.Reque
 	if result.Held.Total > 0 { // held messages are on the broker, not in the store
 		noun = "message"
 	}
-	session.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(result.Moved, noun))
+	session.Printf("dry run: would %s %s; nothing was changed", request.Kind, textfmt.Amount(result.Moved, noun))
 	return nil
 }
 
-func printDryRun(ctx context.Context, session *storesession.Session, r failures.Request, line *dryRunLine) error {
+func printDryRun(ctx context.Context, session *storesession.Session, request failures.Request, line *dryRunLine) error {
 	result := &line.DryRun
 	if err := printGroups(session, result.Groups, groupTitles(ctx, session, result)); err != nil {
 		return err
 	}
 	out := render.Details{W: session.Stdout}
-	if len(result.Groups) == 0 || needsExamples(r.Filter) { // an older console names no groups
+	if len(result.Groups) == 0 || needsExamples(request.Filter) { // an older console names no groups
 		printSelection(&out, line.Selects, result.Sample, line.Compared)
 	}
 	printFirstBody(session, &out, result.FirstBody)
@@ -101,30 +102,32 @@ func groupTitles(ctx context.Context, session *storesession.Session, result *fai
 	return titles
 }
 
-// askForDryRun runs the dry run in the store. To check the target queues of a replay, that needs their broker. A
+// computeDryRun runs the dry run in the store. To check the target queues of a replay, that needs their broker. A
 // console has its own connections, but a database has none. So this opens the command's broker, if the store takes
 // messages from it.
-func askForDryRun(ctx context.Context, session *storesession.Session, r failures.Request, management *cmdutil.ManagementFlags) (result failures.DryRun, err error) {
-	// The URL shows that a drained queue is on the command's broker, or else a marker that serve has left there.
+func computeDryRun(ctx context.Context, session *storesession.Session, request failures.Request, management *cmdutil.ManagementFlags) (result failures.DryRun, err error) {
+	// A place is a failure queue from which the store takes messages. It is on the command's broker if the URLs match, or
+	// if the command has found a marker there that serve has left (Marked).
 	isOnCommandsBroker := func(p failures.Place) bool {
 		return session.Scope.Match(p) == queues.SameBroker || p.Broker == session.Scope.Marked
 	}
-	i := slices.IndexFunc(session.Snapshot.Places, isOnCommandsBroker)
+	placeIndex := slices.IndexFunc(session.Snapshot.Places, isOnCommandsBroker)
 	brokerURL := session.FlagOrEnv(session.BrokerURL, cmdutil.BrokerVariables)
-	canOpen := i >= 0 && !strings.HasPrefix(brokerURL, "embedded:") // opening the embedded broker would start a server
-	needsBroker := !session.Remote() && r.Kind == failures.Replay
+	// Opening the embedded broker would start a server.
+	canOpen := placeIndex >= 0 && !strings.HasPrefix(brokerURL, "embedded:")
+	needsBroker := !session.Remote() && request.Kind == failures.Replay
 	if !canOpen || !needsBroker {
-		return session.Plans.DryRun(ctx, r)
+		return session.Plans.DryRun(ctx, request)
 	}
 	const sharedParked = false
 	openErr := session.WithBroker(ctx, sharedParked, func(b app.Broker) error {
-		opened := failures.DryRunBroker{Name: session.Snapshot.Places[i].Broker, Driver: b, Rules: session.QueueRules(b, management)}
-		result, err = session.Plans.DryRun(ctx, r, opened)
-		return nil
+		opened := failures.DryRunBroker{Name: session.Snapshot.Places[placeIndex].Broker, Driver: b, Rules: session.QueueRules(b, management)}
+		result, err = session.Plans.DryRun(ctx, request, opened)
+		return nil // keep the dry run's error apart from a failure to open the broker
 	})
 	if openErr != nil { // go on without the broker's checks
 		session.Warnf("%v", openErr)
-		return session.Plans.DryRun(ctx, r)
+		return session.Plans.DryRun(ctx, request)
 	}
 	return result, err
 }

@@ -17,7 +17,7 @@ func (c *planCommands) edit() *cobra.Command {
 		if len(changes) == 0 {
 			return cmdutil.Usagef("what should change? Give all changes anew, such as --set body.currency=EUR")
 		}
-		v.NoteConsole()
+		v.NoteConsole() // tells the user if the change goes through a console
 		if v.Plan, err = v.Plans.ChangeEdit(ctx, v.Plan.ID, changes, v.AuditAction(c.why)); err != nil {
 			return err
 		}

@@ -18,10 +18,10 @@ func writePlansCSV(ctx context.Context, session *storesession.Session, limit int
 
 // writeItemsCSV lists the messages of a plan, each with what has become of it. troubled keeps only those that were
 // refused, have failed or were in doubt.
-func writeItemsCSV(ctx context.Context, v *View, troubled bool, limit int) error {
+func writeItemsCSV(ctx context.Context, v *View, onlyTroubled bool, limit int) error {
 	return v.WriteCSV(limit, func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(at failures.Paging) (failures.Page[failures.Item], error) {
-			return v.Plans.Items(ctx, v.Plan.ID, troubled, at)
+			return v.Plans.Items(ctx, v.Plan.ID, onlyTroubled, at)
 		})
 	})
 }
@@ -39,7 +39,7 @@ func (v *View) ExportItems(ctx context.Context, file string) error {
 			numbers = append(numbers, item.Number)
 		}
 		page.From = found.Next
-		if page.From == 0 {
+		if page.From == 0 { // that was the last page
 			slices.Sort(numbers)
 			return v.ExportNumbers(ctx, v.Plan.Filter, numbers, file, v.Plan.Why)
 		}

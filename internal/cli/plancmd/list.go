@@ -25,6 +25,7 @@ func PrintOpenPlans(session *storesession.Session) {
 	}
 }
 
+// listPlans prints plans as JSON lines or as a table. EmitIfJSON and PrintRows each do nothing in the other format.
 func listPlans(session *storesession.Session, plans []failures.Plan) {
 	t := render.Table{Headers: []string{"PLAN", "KIND", "STAGE", "REACHED", "FAILED", "AGE", "BY", "WHY"}}
 	for _, p := range plans {
@@ -51,8 +52,8 @@ type planLine struct {
 }
 
 // listItems prints one page of the plan's messages, each with what has become of it.
-func (v *View) listItems(ctx context.Context, troubled bool, page storesession.PageFlags) error {
-	items, err := v.Plans.Items(ctx, v.Plan.ID, troubled, page.Paging)
+func (v *View) listItems(ctx context.Context, onlyTroubled bool, page storesession.PageFlags) error {
+	items, err := v.Plans.Items(ctx, v.Plan.ID, onlyTroubled, page.Paging)
 	if err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ func (v *View) listItems(ctx context.Context, troubled bool, page storesession.P
 	}
 	v.suggestAnotherReplay(items.Items)
 	flag := "--messages"
-	if troubled {
+	if onlyTroubled {
 		flag = "--troubled"
 	}
 	page.SuggestNextPage(v.Session, items.Next, fmt.Sprint("plan show ", v.Plan.ID), "", flag)
@@ -85,7 +86,7 @@ func (v *View) listItems(ctx context.Context, troubled bool, page storesession.P
 func (v *View) suggestAnotherReplay(items []failures.Item) {
 	var numbers []int64
 	for _, item := range items {
-		if item.State == failures.FailedAgain && item.Again > 0 {
+		if item.State == failures.FailedAgain && item.Again > 0 { // Again is the number of the failed copy
 			numbers = append(numbers, item.Again)
 		}
 	}
@@ -104,6 +105,7 @@ func ItemText(item failures.Item) string {
 	} else if item.State != failures.Waiting {
 		text += render.UnlessZero(" by plan ", item.ChangedBy)
 	}
+	// Again is the number under which a failed copy was stored. Mark flags a special case, such as a refused message.
 	return text + render.UnlessZero(", now message ", item.Again) +
 		render.UnlessZero(", ", storesession.DisplayName(item.Mark)) + render.UnlessZero(": ", cmdutil.WordRefusals(item.Note))
 }

@@ -107,21 +107,21 @@ const reasonPlaceholder = "REASON"
 
 // MakePlan makes a plan, and does not start it. If all matching messages are left out, it prints why, and returns an
 // error.
-func MakePlan(ctx context.Context, session *storesession.Session, r failures.Request, why string) (*View, error) {
+func MakePlan(ctx context.Context, session *storesession.Session, request failures.Request, why string) (*View, error) {
 	if why == reasonPlaceholder && session.StdinTerminal {
 		why = session.Ask(ctx, "Your reason, for the audit log:")
 	}
 	if why == reasonPlaceholder {
 		return nil, cmdutil.Usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
 	}
-	scoped, err := session.Scope.Limit(r.Filter) // to the broker of --broker
+	scoped, err := session.Scope.Limit(request.Filter) // to the broker of --broker
 	if err != nil {
 		return nil, err
 	}
-	r.Filter = scoped
-	session.NoteConsole()
+	request.Filter = scoped
+	session.NoteConsole() // tells the user if the change goes through a console
 	ctx, clearProgress := session.ShowSearch(ctx)
-	plan, err := session.Plans.New(ctx, r, session.AuditAction(why))
+	plan, err := session.Plans.New(ctx, request, session.AuditAction(why))
 	clearProgress()
 	if err != nil {
 		return nil, err
@@ -148,22 +148,24 @@ func (f *newPlanFlags) composeEdit(ctx context.Context, session *storesession.Se
 	if err != nil {
 		return err
 	}
-	if len(found.Items) == 0 { // with a match, the plan's preview gives this warning
+	// Warn of messages that the filter could not check. With a match, the plan's preview will do that.
+	if len(found.Items) == 0 {
 		storesession.WarnUnchecked(session.Runtime, found.Unchecked)
 	}
 	if len(found.Items) != 1 || found.Next != 0 {
 		return cmdutil.Usagef("an edit is for exactly one message, such as number:17. To find it: %s\nto change many, give --set, --remove or --rename, as in --set body.currency=EUR",
 			session.Command("messages", f.request.Filter))
 	}
+	// If the match is an edited copy that has failed again, the new edit starts from its original.
 	m, err := storebackend.OpenUnedited(ctx, session.Messages, found.Items[0].Number)
 	if err != nil {
 		return err
 	}
-	if m.Stored == nil {
+	if m.Stored == nil { // a console has withheld the payload from this user
 		return storebackend.ErrPayloadNeedsOperator
 	}
 	const onlyBody = false
-	session.ReportWithheld(&m, onlyBody)
+	session.ReportWithheld(&m, onlyBody) // warns of the values that a console has hidden
 	edit, err := f.changes.Compose(ctx, session.Runtime, m.Stored)
 	// Pin the filter to this message, because another one may match by the time the editor ends.
 	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(found.Items[0].Number, 10))

@@ -37,8 +37,8 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 	}
 	c.db.Add(cmd)
 	cmd.AddCommand(newPlanNew(r, &c.db), c.list(), c.show(), c.start(), c.edit(), c.approve(), c.rate(), c.undo(), c.deployed(),
-		c.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", storebackend.Plans.Pause),
-		c.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached stay failed", storebackend.Plans.Cancel))
+		c.pauseOrCancelCommand("pause PLAN", "Pause a plan within a second; start continues it", storebackend.Plans.Pause),
+		c.pauseOrCancelCommand("cancel PLAN", "End a plan within a second; messages that it has not reached stay failed", storebackend.Plans.Cancel))
 	return cmd
 }
 
@@ -81,7 +81,7 @@ func (c *planCommands) list() *cobra.Command {
 		Use: "list", Short: "List plans, the newest first", Args: cmdutil.NoArgs,
 		RunE: c.db.RunE(c.r, func(ctx context.Context, session *storesession.Session, _ []string) error {
 			if session.CSV() {
-				return writePlansCSV(ctx, session, page.Given)
+				return writePlansCSV(ctx, session, page.Given) // Given is 0, for all rows, unless --limit was typed
 			}
 			plans, err := session.Plans.List(ctx, page.Paging)
 			if err != nil {
@@ -101,24 +101,24 @@ func (c *planCommands) list() *cobra.Command {
 
 func (c *planCommands) show() *cobra.Command {
 	var page storesession.PageFlags
-	var allMessages, troubled, body bool
+	var allMessages, onlyTroubled, onlyBody bool
 	cmd := c.withWaitFlag(c.commandOnPlan("show PLAN", "Show what a plan will do, or what it has done", func(ctx context.Context, v *View, _ []string) error {
 		switch {
 		case v.CSV():
-			return writeItemsCSV(ctx, v, troubled, page.Given)
-		case allMessages || troubled:
-			return v.listItems(ctx, troubled, page)
-		case body && v.Plan.Edit == nil:
+			return writeItemsCSV(ctx, v, onlyTroubled, page.Given)
+		case allMessages || onlyTroubled:
+			return v.listItems(ctx, onlyTroubled, page)
+		case onlyBody && v.Plan.Edit == nil:
 			return cmdutil.Usagef("plan %d has no edited body", v.Plan.ID)
-		case body:
+		case onlyBody:
 			return writeEditedBody(ctx, v)
 		}
 		return v.Report(ctx, c.wait)
 	}))
 	page.Add(cmd, 50)
 	cmd.Flags().BoolVar(&allMessages, "messages", false, "list what became of each message")
-	cmd.Flags().BoolVar(&troubled, "troubled", false, "list only the messages that were refused, have failed or were in doubt")
-	cmd.Flags().BoolVar(&body, "body", false, "write only the whole body of its edit or answer; a console leaves out hidden values")
+	cmd.Flags().BoolVar(&onlyTroubled, "troubled", false, "list only the messages that were refused, have failed or were in doubt")
+	cmd.Flags().BoolVar(&onlyBody, "body", false, "write only the whole body of its edit or answer; a console leaves out hidden values")
 	cmd.MarkFlagsMutuallyExclusive("messages", "wait", "body")
 	cmd.MarkFlagsMutuallyExclusive("troubled", "wait", "body")
 	return cmd

@@ -29,7 +29,7 @@ func printPlanProgress(out *render.Details, p *failures.Plan) {
 	if p.GaveUp > 0 {
 		out.Field("gave up on", textfmt.Amount(p.GaveUp, "message")+"; the audit log says why")
 	}
-	if p.Trial.Assumed {
+	if p.Trial.Assumed { // the trial is the first few messages, which must not fail if the plan is to go on
 		out.Field("trial", "no consumer reported a result, and nothing failed in time, so it went on")
 	}
 	if p.Stage != failures.Stopped { // the title of a stopped plan has the error already
@@ -63,6 +63,7 @@ func progressText(p *failures.Plan) string {
 		}
 		parts = storesession.AppendCount(parts, name, p.Fates[s])
 	}
+	// Held messages wait on the broker for a later try. Some had left their hold queue before the plan reached them.
 	parts = storesession.AppendCount(parts, "back by themselves", p.Held.Gone)
 	parts = storesession.AppendCount(parts, "still held", p.Held.Left)
 	var skipped int64

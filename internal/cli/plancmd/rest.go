@@ -45,7 +45,7 @@ func (v *View) startWithRest(ctx context.Context, a *Action) (started bool, err 
 		}
 		started = true
 		v.waiting.onPoll = a.WhileWaiting
-		v.waiting.begin(a.Wait, v.Args)
+		v.waiting.setDeadline(a.Wait, v.Args)
 		return v.awaitTrial(ctx, rest)
 	}
 	if sendRest := a.Rest.unlessLimitReached(v.Plan.Total, a.Limit); sendRest != nil {
@@ -69,7 +69,7 @@ func (v *View) awaitTrial(ctx context.Context, rest Rest) error {
 	}
 	began := time.Now()
 	hasTime := func() bool { return time.Since(began) < cmdutil.DefaultWait && !v.waiting.isOver() }
-	trialRuns := func() bool { return v.Plan.Stage == failures.Trying && v.Snapshot.Served }
+	trialRuns := func() bool { return v.Plan.Stage == failures.Trying && v.Snapshot.Served } // only while a serve runs
 	for err == nil && trialRuns() && hasTime() {
 		err = v.waitAndRefresh(ctx)
 	}

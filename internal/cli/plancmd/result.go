@@ -21,35 +21,35 @@ func (v *View) resultError(ctx context.Context) error {
 	plan := &v.Plan
 	// ends counts the replayed messages by outcome, and plan.Fates by their state in the store. The outcome is unknown
 	// if the consumer has not reported one, or still retries the message.
-	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
+	outcomes := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
 	if plan.Quiet { // those without a report were consumed and have not failed since, so they count as successes
-		ends[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
+		outcomes[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
 	}
-	failedOtherwise, err := v.countOtherFailures(ctx)
+	failedWithNewError, err := v.countNewErrors(ctx)
 	if err != nil {
 		return err
 	}
-	failedOtherwise = min(failedOtherwise, int(plan.Failed())) // a later try may have succeeded
+	failedWithNewError = min(failedWithNewError, int(plan.Failed())) // a later try may have succeeded
 	failed := 0
 	for state, n := range plan.Fates {
 		if v.countsAsFailed(state) {
 			failed += int(n)
 		}
 	}
-	ends[triage.EndOther] = failedOtherwise
-	ends[triage.EndSame] = failed - failedOtherwise // with the same error as the first time
+	outcomes[triage.EndOther] = failedWithNewError
+	outcomes[triage.EndSame] = failed - failedWithNewError // with the same error as the first time
 	if v.outlastsWait() && plan.Stage.Active() {
 		// A plan that still runs has no result yet, so at least one message counts as unknown.
-		ends[triage.EndUnknown] = max(ends[triage.EndUnknown]+int(plan.ToGo()), 1)
-		return cmdutil.ReplayResultError(ends, leftOutError(plan))
+		outcomes[triage.EndUnknown] = max(outcomes[triage.EndUnknown]+int(plan.ToGo()), 1)
+		return cmdutil.ReplayResultError(outcomes, leftOutError(plan))
 	}
-	return cmdutil.ReplayResultError(ends, v.unfinishedError())
+	return cmdutil.ReplayResultError(outcomes, v.unfinishedError())
 }
 
 // unfinishedError says what the plan has not done, or is nil.
 func (v *View) unfinishedError() error {
 	plan := &v.Plan
-	hasTriedAll := v.keepsTrying() && plan.ToGo() == 0
+	hasTriedAll := v.waitsForNextTry() && plan.ToGo() == 0
 	switch {
 	case plan.Stage == failures.Finished, hasTriedAll:
 		return leftOutError(plan)
@@ -75,9 +75,9 @@ func (v *View) countsAsFailed(s failures.State) bool {
 	return s == failures.FailedAgain
 }
 
-// countOtherFailures counts the replayed messages that failed for another reason than the first time. An item's Note
+// countNewErrors counts the replayed messages that failed for another reason than the first time. An item's Note
 // has the new error, and the stored message has the old one.
-func (v *View) countOtherFailures(ctx context.Context) (n int, err error) {
+func (v *View) countNewErrors(ctx context.Context) (n int, err error) {
 	const onlyTroubled = true
 	for page := (failures.Paging{Size: storebackend.MaxNumbersInFilter}); ; {
 		items, err := v.Plans.Items(ctx, v.Plan.ID, onlyTroubled, page)
@@ -87,7 +87,7 @@ func (v *View) countOtherFailures(ctx context.Context) (n int, err error) {
 		numbers := []int64{0} // matches no message; a filter without any number would select all
 		newErrors := map[int64]string{}
 		for _, item := range items.Items {
-			isResultOfThisPlan := item.ChangedBy == item.Plan
+			isResultOfThisPlan := item.ChangedBy == item.Plan // another plan may have changed the message's state since
 			if isResultOfThisPlan && v.countsAsFailed(item.State) && item.Note != "" {
 				numbers = append(numbers, item.Number)
 				newErrors[item.Number] = item.Note

@@ -26,9 +26,10 @@ type View struct {
 	previewed bool     // the preview was printed
 	warned    []string // the warnings that were printed
 
-	waiting planWait
+	waiting planWait // bounds --wait
 }
 
+// name returns a text such as "plan 42, replay of 3 messages".
 func (v *View) name() string {
 	return fmt.Sprintf("plan %d, %s of %s", v.Plan.ID, v.Plan.Kind, textfmt.Amount(v.Plan.Total, "message"))
 }
@@ -57,7 +58,7 @@ func (v *View) show(ctx context.Context) error {
 		v.printPreview(&out, &details)
 		v.previewed = true
 	} else { // only the fields that a start can change
-		out.Field("made by", v.people())
+		out.Field("made by", v.authorsText())
 		out.Field("tries", advice.RetryTerms(plan))
 	}
 	printPlanProgress(&out, plan)
@@ -78,7 +79,7 @@ func (v *View) warn(warnings []string) {
 func (v *View) printPreview(out *render.Details, details *storebackend.PlanDetails) {
 	plan := &v.Plan
 	out.Field("why", plan.Why)
-	out.Field("made by", v.people())
+	out.Field("made by", v.authorsText())
 	out.Field("filter", cmp.Or(string(plan.Filter), "all failed messages"))
 	if storebackend.Unstarted(plan) {
 		printSelection(out, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
@@ -86,7 +87,7 @@ func (v *View) printPreview(out *render.Details, details *storebackend.PlanDetai
 	}
 	out.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
 	out.Field("hash", plan.Hash)
-	v.printScope(out, details.Titles)
+	v.printGroupsAndTargets(out, details.Titles)
 	printPlanOptions(out, plan)
 	printPlanExclusions(v.Session, out, &plan.Preview)
 	printHeldLeftOut(v.Session, out, &plan.Held)
@@ -98,17 +99,18 @@ func (v *View) printPreview(out *render.Details, details *storebackend.PlanDetai
 	}
 }
 
-func (v *View) people() string {
+// authorsText says who made the plan and when, and who started and approved it.
+func (v *View) authorsText() string {
 	plan := &v.Plan
 	return plan.Author + ", " + v.Ago(plan.MadeAt) + render.UnlessZero("; started by ", plan.Starter) + render.UnlessZero("; approved by ", plan.Approver)
 }
 
-// printScope prints the groups of errors that the plan covers, and the queues to which it sends.
-func (v *View) printScope(out *render.Details, titles map[string]string) {
+// printGroupsAndTargets prints the groups of errors that the plan covers, and the queues to which it sends.
+func (v *View) printGroupsAndTargets(out *render.Details, titles map[string]string) {
 	for _, id := range textfmt.LargestFirst(v.Plan.Groups) {
 		out.Field("group", fmt.Sprintf("%s (%s)%s", id, textfmt.Number(v.Plan.Groups[id]), render.UnlessZero(": ", titles[id])))
 	}
-	if n := v.Plan.Held.Total; n > 0 {
+	if n := v.Plan.Held.Total; n > 0 { // messages that wait on the broker for a later try, and are not in the store
 		out.Field("held", textfmt.Number(n)+" of them; they go last")
 	}
 	const withCounts = true
@@ -131,6 +133,8 @@ func (v *View) printTargets(out *render.Details, withCounts bool) {
 	}
 }
 
+// printPlanOptions says how a plan that has not ended will send its messages. A replay normally begins with a trial: it
+// sends a few messages, and stops if they fail again.
 func printPlanOptions(out *render.Details, p *failures.Plan) {
 	if p.Stage.Final() {
 		return
@@ -173,13 +177,14 @@ func printPlanExclusions(session *storesession.Session, out *render.Details, pre
 	if preview.Beyond > 0 {
 		out.Field("left out", textfmt.Number(preview.Beyond)+" beyond the limit")
 	}
-	if preview.Newer.N == 1 {
+	if preview.Newer.N == 1 { // Newer counts the matches that arrived after the plan was made
 		out.Field("left out", "1 newer one is not part of this")
 	} else if preview.Newer.N > 1 {
 		out.Field("left out", storesession.FormatCount(preview.Newer, "newer one")+" are not part of this")
 	}
 }
 
+// writeEditedBody writes the body that the plan's edit will send, for holdfast plan show --body.
 func writeEditedBody(ctx context.Context, v *View) error {
 	body, masked, err := v.Payloads.EditedBody(ctx, &v.Plan)
 	if err != nil {

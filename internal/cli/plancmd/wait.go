@@ -15,9 +15,9 @@ type planWait struct {
 	onPoll   func(context.Context) // see [Action.WhileWaiting]; may be nil
 }
 
-// begin sets the deadline if --wait has an explicit time, unless it is set already. limit is the value of --wait, and
-// args is the command line.
-func (w *planWait) begin(limit time.Duration, args []string) {
+// setDeadline sets the deadline if --wait has an explicit time, unless it is set already. limit is the value of --wait,
+// and args is the command line.
+func (w *planWait) setDeadline(limit time.Duration, args []string) {
 	if limit > 0 && cmdutil.HasWaitTime(args) && !w.hasDeadline() {
 		w.deadline = time.Now().Add(limit)
 	}
@@ -27,8 +27,8 @@ func (w *planWait) hasDeadline() bool { return !w.deadline.IsZero() }
 
 func (w *planWait) isOver() bool { return w.hasDeadline() && time.Now().After(w.deadline) }
 
-// poll calls onPoll within the deadline, because onPoll asks a broker, which may be slow.
-func (w *planWait) poll(ctx context.Context) {
+// runOnPoll calls onPoll within the deadline, because onPoll asks a broker, which may be slow.
+func (w *planWait) runOnPoll(ctx context.Context) {
 	if w.onPoll == nil {
 		return
 	}

@@ -40,7 +40,7 @@ func (v *View) Report(ctx context.Context, wait time.Duration) error {
 	if err != nil {
 		return err
 	}
-	v.advise()
+	v.suggestNextSteps()
 	if v.outlastsWait() {
 		v.Notef("the time of --wait is over, and plan %d goes on. To follow it: %s --wait", v.Plan.ID, v.subcommand("show"))
 	}
@@ -66,7 +66,7 @@ func (v *View) waitAndRefresh(ctx context.Context) error {
 	if err := storebackend.WaitToPoll(ctx); err != nil {
 		return err
 	}
-	v.waiting.poll(ctx)
+	v.waiting.runOnPoll(ctx)
 	return v.refresh(ctx)
 }
 
@@ -99,7 +99,7 @@ func (v *View) awaitReleaseCheck(ctx context.Context) error {
 // inProgress reports whether the plan will change without a person.
 func (v *View) inProgress() bool {
 	plan := &v.Plan
-	if v.keepsTrying() {
+	if v.waitsForNextTry() {
 		hasFailuresToRetry := plan.Failed() > plan.GaveUp
 		return plan.ToGo()+plan.Awaited() > 0 || hasFailuresToRetry
 	}
@@ -117,15 +117,16 @@ func (v *View) outlastsWait() bool {
 	return v.waiting.isOver() && serveIsAtWork
 }
 
-// keepsTrying reports whether the plan was started with --keep-trying, and is paused until its next try.
-func (v *View) keepsTrying() bool { return v.Plan.Waits() && !v.Plan.AwaitsRelease }
+// waitsForNextTry reports whether the plan was started with --keep-trying, and is paused until its next try. Waits is
+// also true for a plan that is paused until a new release of its consumer.
+func (v *View) waitsForNextTry() bool { return v.Plan.Waits() && !v.Plan.AwaitsRelease }
 
 // watch shows the plan's progress until it is no longer in progress, the deadline has passed, or its counts have not
 // changed for maxIdle.
 func (v *View) watch(ctx context.Context, maxIdle time.Duration) error {
 	v.Notef("watching plan %d; Ctrl-C only stops the watching", v.Plan.ID)
-	line := v.NewProgress("", 0)
-	defer line.Clear()
+	statusLine := v.NewProgress("", 0)
+	defer statusLine.Clear()
 	var counts, loggedStage string
 	var progressedAt, loggedAt time.Time
 	for v.inProgress() && !v.waiting.isOver() {
@@ -148,7 +149,7 @@ func (v *View) watch(ctx context.Context, maxIdle time.Duration) error {
 		if !v.Snapshot.Served {
 			stage = "does not run, because no holdfast serve runs on this store"
 		}
-		line.Draw(func(time.Time) string { return render.Printable(counts + "; " + stage) })
+		statusLine.Draw(func(time.Time) string { return render.Printable(counts + "; " + stage) })
 		// Without a terminal there is no status line, so log each change of the stage.
 		if !v.StderrTerminal && stage != loggedStage && time.Since(loggedAt) > time.Second {
 			v.Notef("%s; %s", counts, stage)

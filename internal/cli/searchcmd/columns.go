@@ -29,12 +29,12 @@ func listWithColumns(ctx context.Context, session *storesession.Session, message
 	}
 	t := render.Table{Headers: slices.Concat([]string{"NUMBER", "ID", "STATE", "AGE", "QUEUE", "REASON"}, heads, []string{"ERROR"})}
 	for _, m := range messages {
-		cells, values := columns.Select(fields[m.Number], names)
+		cells, valuesForJSON := columns.Select(fields[m.Number], names)
 		session.EmitIfJSON(struct {
 			storesession.LineType
 			failures.Summary
 			Columns map[string]string `json:"columns,omitempty"`
-		}{storesession.LineType{Type: "stored"}, m, values})
+		}{storesession.LineType{Type: "stored"}, m, valuesForJSON})
 		if !showStates {
 			m.State = "" // PrintRows drops an empty column
 		}

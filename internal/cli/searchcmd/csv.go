@@ -9,14 +9,14 @@ import (
 )
 
 // WriteMessagesCSV prints the messages that match, with the chosen fields or else those that differ.
-func WriteMessagesCSV(ctx context.Context, session *storesession.Session, f failures.Filter, chosen []string, limit int) error {
+func WriteMessagesCSV(ctx context.Context, session *storesession.Session, f failures.Filter, columnNames []string, limit int) error {
 	if _, err := f.States(); err != nil { // this parses f, so that an error quotes it as it was typed
 		return err
 	}
 	// Pinned keeps out the messages that arrive while the pages are read.
-	list := csvlist.Messages{Search: session.Messages.Search, Fields: session.Messages.Fields, Filter: f.Pinned(session.Snapshot.At, session.Snapshot.Newest), Columns: chosen}
+	list := csvlist.Messages{Search: session.Messages.Search, Fields: session.Messages.Fields, Filter: f.Pinned(session.Snapshot.At, session.Snapshot.Newest), Columns: columnNames}
 	return session.WriteCSV(limit, func(w *csvlist.Writer) error {
-		csvlist.AddStore(w, &session.Snapshot.Status)
+		csvlist.AddStore(w, &session.Snapshot.Status) // records any reasons why the store may lack messages
 		return list.Write(ctx, w)
 	})
 }

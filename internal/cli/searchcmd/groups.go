@@ -52,7 +52,7 @@ func NewGroups(r *cmdutil.Runtime) *cobra.Command {
 type storedGroupLine struct {
 	storesession.LineType
 	failures.Group
-	Common *columns.Common `json:"common,omitempty"`
+	Common *columns.Common `json:"common,omitempty"` // the fields that its messages share; only for groups show
 }
 
 // overview shows the groups of the messages that match a filter.
@@ -86,12 +86,12 @@ func (o overview) show(ctx context.Context, limit int) error {
 		o.printGroups(ctx, list)
 		o.printQueues(list)
 	case list.Failed > 0: // some are in no group, such as dead letters that were only counted on the broker
-		o.PrintTitle(o.countText(list) + ".")
+		o.PrintTitle(o.totalText(list) + ".")
 	default:
 		// listMessages explains why nothing matches. It also prints the notes about Kafka topics, so drop them here.
 		err = listMessages(ctx, o.Session, o.filter, storesession.PageFlags{Paging: failures.Paging{Size: render.ShortList}})
-		printed := missedTopicNotes(o.Session, o.filter)
-		list.Unstored.Notes = slices.DeleteFunc(list.Unstored.Notes, func(note string) bool { return slices.Contains(printed, note) })
+		topicNotes := missedTopicNotes(o.Session, o.filter)
+		list.Unstored.Notes = slices.DeleteFunc(list.Unstored.Notes, func(note string) bool { return slices.Contains(topicNotes, note) })
 	}
 	list.PrintNotes(o.Session)
 	plancmd.PrintOpenPlans(o.Session)
@@ -109,13 +109,14 @@ func (o overview) suggestNextSteps(ctx context.Context, first unstored.Group) er
 	if first.IsOnlyHeld() { // the store has none of its messages, so groups show has nothing to add
 		if !incident.IsSecretTitle(first.Title) { // a replay refuses messages that are marked as secret
 			const malformed = false
+			// On Kafka, a replay needs the queues' full names, TOPIC/GROUP.
 			f := withConsumerGroupsOf(o.filter, first.Group).Without("group").And("group", first.ID)
 			suggestReplay(o.Session, "replay them", f, malformed)
 		}
 		return nil
 	}
 	o.Suggest("the first", o.Command("groups show "+first.ID, ""))
-	return o.advise(ctx, first.Group)
+	return o.suggestForGroup(ctx, first.Group)
 }
 
 // emitGroups prints the list as JSON. Stored and held groups get separate lines, because programs rely on the type
@@ -143,11 +144,11 @@ func (o overview) emitGroups(list FailedGroups) {
 // warnOfQueueIncidents names the queues that holdfast serve has found in trouble, such as a stalled one. Their messages
 // are stuck on the broker, where no group counts them.
 func (o overview) warnOfQueueIncidents() {
-	all := o.Snapshot.QueueIncidents
-	for _, text := range all[:min(len(all), render.ShortList)] {
+	incidents := o.Snapshot.QueueIncidents
+	for _, text := range incidents[:min(len(incidents), render.ShortList)] {
 		o.Warnf("%s", render.Printable(text))
 	}
-	if more := len(all) - render.ShortList; more > 0 {
+	if more := len(incidents) - render.ShortList; more > 0 {
 		o.Warnf("… and %s: see the console's overview", textfmt.Count(more, "more incident"))
 	}
 }

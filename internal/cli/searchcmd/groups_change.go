@@ -62,7 +62,7 @@ func newGroupJoin(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 			if err := session.Groups.Join(ctx, args[0], args[1], session.AuditAction(why)); err != nil {
 				return err
 			}
-			defer session.Suggest("take it back", session.Command("groups part "+args[0], ""))
+			defer session.Suggest("take it back", session.Command("groups part "+args[0], "")) // after the result
 			return session.ReportAction("joined", args[0], fmt.Sprintf("joined group %s to group %s", args[0], args[1]))
 		}),
 	}
@@ -107,7 +107,7 @@ func newGroupSplit(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer session.Suggest("the new ones", session.Command("groups", ""))
+			defer session.Suggest("the new ones", session.Command("groups", "")) // after the result
 			return session.ReportAction("split", args[0], fmt.Sprintf("split group %s %s", args[0], how))
 		}),
 	}

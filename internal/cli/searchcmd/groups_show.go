@@ -36,7 +36,7 @@ func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			common, err := session.Groups.Common(ctx, g.ID)
+			common, err := session.Groups.Common(ctx, g.ID) // the fields that its messages share; may be nil
 			if err != nil {
 				return err
 			}
@@ -44,13 +44,13 @@ func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 			session.EmitIfJSON(storedGroupLine{storesession.LineType{Type: "group"}, g, common})
 			if !session.JSON() {
 				o.printDetails(g)
-				printCommon(session, common, g.ID)
+				printCommonFields(session, common, g.ID)
 			}
 			session.PrintHistory(history.Items)
 			if history.Next != 0 {
 				session.Suggest("all actions", session.Command("audit --group "+g.ID, ""))
 			}
-			return o.advise(ctx, g)
+			return o.suggestForGroup(ctx, g)
 		}),
 	}
 }
@@ -73,8 +73,8 @@ func (o overview) printDetails(g failures.Group) {
 	out.Field("messages", cmp.Or(strings.Join(storesession.StateCounts(g.States), ", "), "none"))
 	out.Field("queues", formatLargestCounts(g.Queues))
 	out.Field("reasons", formatLargestCounts(g.Reasons))
-	out.Field("first", o.failedAt(g, g.FirstAt)+releaseSuffix(g.FirstRelease))
-	out.Field("last", o.failedAt(g, g.LastAt)+releaseSuffix(g.LastRelease))
+	out.Field("first", o.failureTimeText(g, g.FirstAt)+releaseSuffix(g.FirstRelease))
+	out.Field("last", o.failureTimeText(g, g.LastAt)+releaseSuffix(g.LastRelease))
 	out.Field("24 hours", hourlySparkline(g.Hours[:]))
 	for i, b := range g.Blanks { // a title has # for each part of the error that differs between messages
 		values := formatLargestCounts(b.Values)
@@ -83,7 +83,7 @@ func (o overview) printDetails(g failures.Group) {
 		}
 		out.Field(fmt.Sprintf("values of # %d", i+1), values)
 	}
-	out.Lines("notes", o.notes(g.Notes))
+	out.Lines("notes", o.notesText(g.Notes))
 	if g.Muted {
 		out.Field("muted until", localTime(g.MutedUntil))
 	}
@@ -94,7 +94,7 @@ func (o overview) printDetails(g failures.Group) {
 
 func (o overview) printTeamNotes(out *render.Details, teams []failures.TeamNotes) {
 	for _, t := range teams {
-		text := cmp.Or(o.notes(t.Notes), "no notes")
+		text := cmp.Or(o.notesText(t.Notes), "no notes")
 		if t.Muted {
 			text += ", muted until " + localTime(t.MutedUntil)
 		}
@@ -102,7 +102,9 @@ func (o overview) printTeamNotes(out *render.Details, teams []failures.TeamNotes
 	}
 }
 
-func (o overview) failedAt(g failures.Group, at time.Time) string {
+// failureTimeText formats the time of the first or last failure of g. If some of its messages do not say when they
+// failed (Undated), the time may be that of their arrival in the store.
+func (o overview) failureTimeText(g failures.Group, at time.Time) string {
 	text := fmt.Sprintf("%s (%s)", localTime(at), o.Ago(at))
 	if g.Undated {
 		return "unknown; stored " + text
@@ -146,9 +148,9 @@ func formatLargestCounts(counts map[string]int64) string {
 	return strings.Join(parts, ", ")
 }
 
-// printCommon prints the fields that a group's messages share, and then those that have a few different values. It
-// suggests splitting the group by the first of the latter.
-func printCommon(session *storesession.Session, common *columns.Common, groupID string) {
+// printCommonFields prints the fields that a group's messages share, and then those that have a few different values.
+// It suggests splitting the group by the first of the latter.
+func printCommonFields(session *storesession.Session, common *columns.Common, groupID string) {
 	if common == nil {
 		return
 	}
@@ -157,7 +159,7 @@ func printCommon(session *storesession.Session, common *columns.Common, groupID 
 		session.Printf("Of the failed messages, %s have", common.Subject())
 	}
 	for _, field := range common.Shared {
-		session.Printf("  %s", render.Printable(field.Name+": "+field.Values[0].Value))
+		session.Printf("  %s", render.Printable(field.Name+": "+field.Values[0].Value)) // the shared value
 	}
 	if len(common.Varying) == 0 {
 		return

@@ -21,7 +21,7 @@ import (
 // This file words the text output of holdfast groups: a headline, a few lines for each group of messages that failed
 // for the same reason, and a table of the queues.
 
-func (o overview) countText(list FailedGroups) string {
+func (o overview) totalText(list FailedGroups) string {
 	head := "Failed"
 	if o.filter != "" {
 		head = "Matching"
@@ -29,9 +29,10 @@ func (o overview) countText(list FailedGroups) string {
 	return fmt.Sprintf("%s: %s %s", head, list.FailedText(), textfmt.Noun(list.Failed, "message"))
 }
 
+// headline sums up a list that has at least one group.
 func (o overview) headline(list FailedGroups) string {
-	text := o.countText(list)
-	if ungrouped := list.Unstored.Ungrouped.Failed; ungrouped > 0 {
+	text := o.totalText(list)
+	if ungrouped := list.Unstored.Ungrouped.Failed; ungrouped > 0 { // such as dead letters that were counted but not read
 		text += ", " + textfmt.Number(list.Failed-ungrouped) + " of them"
 	}
 	text += " in " + textfmt.Count(list.Total, "group") + ". "
@@ -92,7 +93,7 @@ func (o overview) printGroups(ctx context.Context, list FailedGroups) {
 		if codeLocation := fingerprint.Place(g.Headline); codeLocation != "" {
 			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(indent+render.Printable(codeLocation), o.TextWidth())))
 		}
-		for _, line := range []string{render.UnlessZero("for example: ", g.Example), about, lead.Text(), o.notes(g.Notes)} {
+		for _, line := range []string{render.UnlessZero("for example: ", g.Example), about, lead.Text(), o.notesText(g.Notes)} {
 			if line != "" {
 				o.Printf("%s", render.Truncate(render.Printable(indent+line), o.TextWidth()))
 			}
@@ -120,8 +121,8 @@ func groupBadges(g failures.Group) (badges string) {
 	return badges
 }
 
-// notes joins what people have recorded about a group into one line.
-func (o overview) notes(notes failures.Notes) string {
+// notesText joins what people have recorded about a group into one line.
+func (o overview) notesText(notes failures.Notes) string {
 	var all []string
 	if notes.ResolvedBy != "" {
 		all = append(all, "resolved by "+notes.ResolvedBy+" "+o.Ago(notes.ResolvedAt))

@@ -16,7 +16,7 @@ import (
 // store, and those that are held: they wait on their broker for a later try.
 type FailedGroups struct {
 	Stored   failures.GroupList
-	Unstored unstored.Messages
+	Unstored unstored.Messages // still on a broker: held messages, and others that were only counted
 
 	Groups             []unstored.Group // Stored and Unstored merged, the largest first, up to the limit
 	Total              int              // the number of groups, including those beyond the limit
@@ -31,21 +31,21 @@ func ListFailed(ctx context.Context, session *storesession.Session, f failures.F
 	if list.Unstored, err = session.Groups.Unstored(ctx, f); err != nil {
 		return list, err
 	}
-	stored := list.Stored
+	toMerge := list.Stored
 	// A consumer parks a few samples of an error and holds the rest. So a large held group may have a stored part that
 	// is too small for the limited list, and the merge needs all stored groups.
-	if len(list.Unstored.Held) > 0 && len(stored.Groups) < stored.Total {
-		if stored, err = session.Groups.List(ctx, f, csvlist.AllGroups); err != nil {
+	if len(list.Unstored.Held) > 0 && len(toMerge.Groups) < toMerge.Total {
+		if toMerge, err = session.Groups.List(ctx, f, csvlist.AllGroups); err != nil {
 			return list, err
 		}
 	}
-	list.Groups = list.Unstored.Merge(stored.Groups)
-	onlyHeld := len(list.Groups) - len(stored.Groups)
-	list.Total = stored.Total + onlyHeld
+	list.Groups = list.Unstored.Merge(toMerge.Groups)
+	onlyHeld := len(list.Groups) - len(toMerge.Groups)
+	list.Total = toMerge.Total + onlyHeld
 	if limit > 0 {
 		list.Groups = list.Groups[:min(len(list.Groups), limit)]
 	}
-	list.FailedCount = list.Unstored.Failed(list.Stored.Messages)
+	list.FailedCount = list.Unstored.Failed(list.Stored.Messages) // the sum of unstored and stored messages
 	return list, nil
 }
 

@@ -41,7 +41,7 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 				return cmdutil.Usagef("--columns: %v", err)
 			}
 			defer session.WarnIfIncomplete()
-			f, err := resolvePasted(ctx, session, storebackend.FilterFromArgs(args))
+			f, err := resolvePastedError(ctx, session, storebackend.FilterFromArgs(args))
 			if err != nil {
 				return err
 			}
@@ -61,9 +61,9 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 type searchLine struct {
 	storesession.LineType
 	Matching   failures.Count   `json:"matching"`
-	Filter     failures.Filter  `json:"filter"` // selects the same messages later
-	Unread     int64            `json:"unread"` // new messages that the store has not indexed yet
-	SearchedTo time.Time        `json:"searched_to,omitzero"`
+	Filter     failures.Filter  `json:"filter"`               // selects the same messages later
+	Unread     int64            `json:"unread"`               // new messages that the store has not indexed yet
+	SearchedTo time.Time        `json:"searched_to,omitzero"` // see [failures.Found] for this and the next three
 	LongBodies bool             `json:"long_bodies,omitempty"`
 	Unreadable int64            `json:"unreadable_bodies,omitempty"`
 	Unchecked  triage.Unchecked `json:"unchecked,omitzero"`
@@ -72,9 +72,9 @@ type searchLine struct {
 	Returning *returning.Matches `json:"returning,omitempty"` // held and retrying messages, still on the broker
 }
 
-// listMessages prints one page of the stored messages that match, and then says what the search has not covered. chosen
-// names the fields to show as columns.
-func listMessages(ctx context.Context, session *storesession.Session, f failures.Filter, page storesession.PageFlags, chosen ...string) error {
+// listMessages prints one page of the stored messages that match, and then says what the search has not covered.
+// columnNames are the fields that the user has chosen as columns.
+func listMessages(ctx context.Context, session *storesession.Session, f failures.Filter, page storesession.PageFlags, columnNames ...string) error {
 	if _, err := f.States(); err != nil { // this parses f, so that an error quotes it as it was typed
 		return err
 	}
@@ -96,9 +96,9 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 	found.Unchecked = triage.Unchecked(notChecked.Count())
 	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
 
-	onBroker := searchBeyondStore(ctx, session, f, page.Paging)
+	onBroker := searchHeldAndRetrying(ctx, session, f, page.Paging)
 	onBroker.printMatches(session)
-	if err := listWithColumns(ctx, session, found.Items, f.Has("state"), chosen); err != nil {
+	if err := listWithColumns(ctx, session, found.Items, f.Has("state"), columnNames); err != nil {
 		return err
 	}
 
@@ -106,7 +106,7 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 	scope := coverage.OfStore(&session.Snapshot.Status, session.Snapshot.Whole)
 	scope.AddSearch(&found)
 	scope.AddGap(onBroker.notSearched...)
-	topicNotes := missedTopicNotes(session, f)
+	topicNotes := missedTopicNotes(session, f) // Kafka queues that f leaves out, but that may be from its topic
 	scope.AddGap(topicNotes...)
 	session.EmitIfJSON(searchLine{
 		LineType: storesession.LineType{Type: "summary"}, Matching: total, Filter: pinned, Unread: session.Snapshot.Books.Unread,
@@ -117,17 +117,17 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 	hasNoMatch := total == failures.Count{} && found.Next == 0
 	switch {
 	case session.JSON(): // the summary above says it all
-	case len(found.Items) == 0 && onBroker.found(): // the only matches are on the broker, and were printed above
+	case len(found.Items) == 0 && onBroker.hasMatches(): // the only matches are on the broker, and were printed above
 	case hasNoMatch && len(topicNotes) > 0:
 		session.Printf("No message matches under this name, but it may be a part of another queue.")
-		noteAll(session, topicNotes)
+		printNotes(session, topicNotes)
 	case hasNoMatch:
 		err = explainEmpty(ctx, session, f, scope)
 	default:
 		suggestAfterList(session, found.Items, total, pinned)
-		noteAll(session, topicNotes)
+		printNotes(session, topicNotes)
 	}
-	page.SuggestNextPage(session, found.Next, "messages", pinned, cmdutil.FlagArgs("columns", strings.Join(chosen, ","))...)
+	page.SuggestNextPage(session, found.Next, "messages", pinned, cmdutil.FlagArgs("columns", strings.Join(columnNames, ","))...)
 	onBroker.printGaps(session)
 	reportSearchLimits(session, found)
 	reportJoinedGroups(ctx, session, f)
@@ -213,6 +213,7 @@ func widerFilters(f failures.Filter) []widerFilter {
 	if asText := failures.Filter(filter.AsText(string(f))); asText != f { // f has a part such as code=51
 		all = append(all, widerFilter{"As text", asText})
 	}
+	// Try f without each of its parts, the last first, unless it has many.
 	if parts := f.Parts(); len(parts) > 1 && len(parts) <= render.ShortList {
 		for i, part := range slices.Backward(parts) {
 			otherParts := slices.Concat(parts[:i], parts[i+1:])

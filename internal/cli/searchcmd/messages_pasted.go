@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
 )
 
-// resolvePasted handles an error's text that was pasted as a filter, and looks like a comparison, such as code=51. If
-// the comparison matches nothing but errors contain the text, it returns a filter for those errors. Otherwise it
+// resolvePastedError handles an error's text that was pasted as a filter, and looks like a comparison, such as code=51.
+// If the comparison matches nothing but errors contain the text, it returns a filter for those errors. Otherwise it
 // returns f. It warns whenever errors contain the text.
-func resolvePasted(ctx context.Context, session *storesession.Session, f failures.Filter) (failures.Filter, error) {
+func resolvePastedError(ctx context.Context, session *storesession.Session, f failures.Filter) (failures.Filter, error) {
 	ctx, clearProgress := session.ShowSearch(ctx)
 	asText, err := pasted.Resolve(ctx, session.Messages, f, session.Messages.Search)
 	clearProgress()

@@ -13,26 +13,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 )
 
-// beyondStore has the matches among the messages that are still on the broker: those that are retrying, or are held for
-// a later try. Only the first page of a search for particular messages, as by a word or an id, looks for them. For
+// brokerMatches has the matches among the messages that are still on the broker: those that are retrying, or are held
+// for a later try. Only the first page of a search for particular messages, as by a word or an id, looks for them. For
 // other lists it is zero.
-type beyondStore struct {
+type brokerMatches struct {
 	matches     *returning.Matches
 	notSearched []string // what the search could not cover, in words
 }
 
-func searchBeyondStore(ctx context.Context, session *storesession.Session, f failures.Filter, page failures.Paging) beyondStore {
+func searchHeldAndRetrying(ctx context.Context, session *storesession.Session, f failures.Filter, page failures.Paging) brokerMatches {
 	if page.From != 0 || !returning.Wanted(f) {
-		return beyondStore{}
+		return brokerMatches{}
 	}
 	found := session.SearchReturning(ctx, f)
-	return beyondStore{matches: found, notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&session.Snapshot.Policy))}
+	return brokerMatches{matches: found, notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&session.Snapshot.Policy))}
 }
 
-func (b beyondStore) found() bool { return b.matches != nil && b.matches.Count > 0 }
+func (b brokerMatches) hasMatches() bool { return b.matches != nil && b.matches.Count > 0 }
 
-func (b beyondStore) printMatches(session *storesession.Session) {
-	if !b.found() || session.JSON() {
+func (b brokerMatches) printMatches(session *storesession.Session) {
+	if !b.hasMatches() || session.JSON() {
 		return
 	}
 	session.PrintTitle("Held or retrying: " + textfmt.Count(b.matches.Count, "message") + ", still on the broker")
@@ -51,7 +51,7 @@ func (b beyondStore) printMatches(session *storesession.Session) {
 	session.Printf("")
 }
 
-func (b beyondStore) printGaps(session *storesession.Session) {
+func (b brokerMatches) printGaps(session *storesession.Session) {
 	if len(b.notSearched) > 0 && !session.JSON() {
 		session.Notef("not searched: %s", render.Printable(strings.Join(b.notSearched, "; ")))
 	}

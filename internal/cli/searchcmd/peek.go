@@ -15,7 +15,7 @@ import (
 // columns, or if nothing matches, it answers as holdfast messages does.
 func Peek(ctx context.Context, session *storesession.Session, f failures.Filter, limit, bodyBytes int, columns []string) error {
 	defer session.WarnIfIncomplete()
-	numbers, _, err := session.SelectNumbers(ctx, f, limit)
+	numbers, _, err := session.SelectNumbers(ctx, f, limit) // it has warned of the messages that it could not check
 	if err != nil {
 		return err
 	}
@@ -28,13 +28,13 @@ func Peek(ctx context.Context, session *storesession.Session, f failures.Filter,
 			return err
 		}
 		session.Hide(&m, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})
-		peekAt(session, &m, bodyBytes)
+		printPeeked(session, &m, bodyBytes)
 	}
 	session.Suggest("list all", session.Command("messages", f))
 	return nil
 }
 
-func peekAt(session *storesession.Session, m *storebackend.Message, bodyBytes int) {
+func printPeeked(session *storesession.Session, m *storebackend.Message, bodyBytes int) {
 	const onlyBody = false
 	defer session.ReportWithheld(m, onlyBody)
 	entry := storedEntry(m)

@@ -41,7 +41,7 @@ func warnIfOthersContain(ctx context.Context, session *storesession.Session, num
 	if len(number) < minDigits {
 		return
 	}
-	byWord := failures.Filter("state:all").And("", number)
+	byWord := failures.Filter("state:all").And("", number)                     // no field means a phrase to search for
 	found, _ := session.Messages.Search(ctx, byWord, failures.Paging{Size: 2}) // an error only costs the warning
 	if slices.ContainsFunc(found.Items, func(m failures.Summary) bool { return fmt.Sprint(m.Number) != number }) {
 		session.Warnf("%s is taken as a number in the store, but other messages contain it: %s", number, session.Command("messages", byWord))
@@ -67,17 +67,17 @@ func findMessage(ctx context.Context, session *storesession.Session, within fail
 		found, err = session.Messages.Search(ctx, f, failures.Paging{Size: storebackend.MaxPageSize})
 		found.Items = slices.DeleteFunc(found.Items, func(m failures.Summary) bool { return !strings.HasPrefix(m.ID, ref) })
 	}
-	all := found.Items
+	matches := found.Items
 	switch {
 	case err != nil:
 		return 0, err
-	case len(all) == 0:
+	case len(matches) == 0:
 		session.WarnIfIncomplete()
 		return 0, cmdutil.Incomplete("no such message was found in the store. To search errors, headers and bodies: " + session.Command("messages", within.And("", ref)))
-	case slices.ContainsFunc(all, func(m failures.Summary) bool { return m.ID != all[0].ID }):
+	case slices.ContainsFunc(matches, func(m failures.Summary) bool { return m.ID != matches[0].ID }):
 		return 0, cmdutil.Incomplete("several messages fit, so name one by its number: " + session.Command("messages", f))
-	case len(all) > 1:
+	case len(matches) > 1:
 		session.Notef("this is the newest with that id; all of them: %s", session.Command("messages", f))
 	}
-	return all[0].Number, nil
+	return matches[0].Number, nil
 }

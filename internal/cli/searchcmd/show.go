@@ -17,12 +17,13 @@ import (
 // This file prints one message of the failure store, for holdfast show. The store gives each message a number, in
 // addition to the id that it came with.
 
-// ShowFrom shows the message that ref names, among those that the store has taken from one failure queue (drained). If
+// ShowFrom shows the message that ref names, among those that the store has taken from failureQueue. If
 // several work queues share that queue, selected.Of may limit the search to the messages of one.
-func ShowFrom(ctx context.Context, session *storesession.Session, drained *failures.Place, selected triage.Place, ref string, onlyBody bool) error {
-	within := storebackend.AndAnyOf(storebackend.QueueFilter(drained), "queue", selected.Of)
+func ShowFrom(ctx context.Context, session *storesession.Session, failureQueue *failures.Place, selected triage.Place, ref string, onlyBody bool) error {
+	within := storebackend.AndAnyOf(storebackend.QueueFilter(failureQueue), "queue", selected.Of)
 	if selected.Of != "" && !selected.Strict {
-		within = within.And("queue", "") // also the messages whose work queue is unknown
+		// Conditions on the queue are alternatives, so this adds the messages whose work queue is unknown.
+		within = within.And("queue", "")
 	}
 	number, err := findMessage(ctx, session, within, ref)
 	if err != nil {
@@ -63,7 +64,7 @@ func ShowStored(ctx context.Context, session *storesession.Session, number int64
 	title := render.ErrorTitle(m.Error)
 	fmt.Fprintln(session.Stdout, session.Heading(title))
 	out := render.Details{W: session.Stdout}
-	detail.Body = m.Stored != nil
+	detail.Body = m.Stored != nil // a console may withhold the payload
 	entry.ID = m.ID
 	out.Opening(entry, title, storedStateText(m.Message, entry), detail, session.Now())
 	printStoreFields(&out, m.Message)

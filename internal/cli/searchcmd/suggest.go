@@ -16,29 +16,29 @@ import (
 // A list of failures ends with commands that the user can paste. This file suggests the replay of a group of stored
 // messages that failed for the same reason, unless a replay would refuse them.
 
-// advise suggests what to do about g: list its messages, and replay them if that can work.
-func (o overview) advise(ctx context.Context, g failures.Group) error {
+// suggestForGroup suggests what to do about g: list its messages, and replay them if that can work.
+func (o overview) suggestForGroup(ctx context.Context, g failures.Group) error {
 	f := o.filter
 	if !f.Has("group") { // two conditions on the group are alternatives, and would widen the filter
 		f = f.And("group", g.ID)
 	}
 	o.Suggest("its messages", o.Command("messages", f))
-	next, err := o.Groups.Advice(ctx, &o.Snapshot, o.filter, g.ID)
+	advice, err := o.Groups.Advice(ctx, &o.Snapshot, o.filter, g.ID)
 	if err != nil {
 		return err
 	}
-	if next.Do != "" {
-		o.Suggest("advice", render.Printable(next.Do+". "+next.Because))
+	if advice.Do != "" {
+		o.Suggest("advice", render.Printable(advice.Do+". "+advice.Because))
 	}
 	if IsSecretGroup(o.Session, &g) { // a replay would refuse its messages
 		return nil
 	}
-	f = withConsumerGroupsOf(f, g)
+	f = withConsumerGroupsOf(f, g)       // on Kafka, a replay needs the queues' full names, TOPIC/GROUP
 	if g.States[failures.Waiting] == 0 { // none of its messages still needs a person
 		return nil
 	}
 	// Pinned keeps the suggested command to the messages that the store has now.
-	if next.KeepsTrying() {
+	if advice.KeepsTrying() { // the advice is a replay with --keep-trying
 		pinned := f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest)
 		o.Suggest("keep trying", o.ReplayCommand(pinned, "--keep-trying", "--why REASON"))
 	} else {

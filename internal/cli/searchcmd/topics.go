@@ -30,7 +30,7 @@ func missedTopicNotes(session *storesession.Session, f failures.Filter) (notes [
 	return notes
 }
 
-func noteAll(session *storesession.Session, notes []string) {
+func printNotes(session *storesession.Session, notes []string) {
 	for _, note := range notes {
 		session.Notef("%s", render.Printable(note))
 	}

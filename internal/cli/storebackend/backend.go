@@ -20,7 +20,7 @@ type Backend struct {
 	Groups   Groups
 	Plans    Plans
 	Payloads Payloads
-	Holds    *Holds // nil for a database, which has no connection to the brokers
+	Holds    *Holds // for held messages, which are on a broker; nil for a database, which has no connection to one
 	Sources  Sources
 }
 
@@ -39,7 +39,11 @@ type Messages interface {
 	Search(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error)
 	Count(ctx context.Context, f failures.Filter) (failures.Count, error)
 	Numbers(ctx context.Context, f failures.Filter, limit int) ([]int64, error)
+
+	// Fields returns the fields of the listed messages, such as body.customer.id, by message number and field name.
 	Fields(ctx context.Context, listed []failures.Summary) (map[int64]map[string]string, error)
+
+	// Compared returns, by message number, the listed messages' values in the fields that f compares.
 	Compared(ctx context.Context, f failures.Filter, listed []failures.Summary) (map[int64]string, error)
 
 	// Open returns one message. Its Entry has the first bodyBytes of the body, or all of it if bodyBytes is 0.
@@ -58,8 +62,10 @@ type Groups interface {
 	Get(ctx context.Context, id string) (failures.Group, error)
 	Annotate(ctx context.Context, id string, a failures.Annotation, by failures.Act) error
 	Join(ctx context.Context, id, to string, by failures.Act) error
-	Part(ctx context.Context, id string, by failures.Act) error
-	Split(ctx context.Context, id string, blank int, by failures.Act) error
+	Part(ctx context.Context, id string, by failures.Act) error // undoes Join
+
+	// Split splits a group by the values at one # in its title, and SplitBy by those of a field.
+	Split(ctx context.Context, id string, placeholder int, by failures.Act) error
 	SplitBy(ctx context.Context, id, field string, by failures.Act) error
 
 	// Unstored describes the failed messages that match f but are still on their broker, so that List lacks them. It
@@ -78,7 +84,7 @@ type Plans interface {
 	New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error)
 	Get(ctx context.Context, id int64) (failures.Plan, error)
 	List(ctx context.Context, p failures.Paging) (failures.Page[failures.Plan], error)
-	Items(ctx context.Context, id int64, troubled bool, p failures.Paging) (failures.Page[failures.Item], error)
+	Items(ctx context.Context, id int64, onlyTroubled bool, p failures.Paging) (failures.Page[failures.Item], error)
 	Approve(ctx context.Context, id int64, hash string, by failures.Act) error
 	ChangeEdit(ctx context.Context, id int64, changes []string, by failures.Act) (failures.Plan, error)
 	Pause(ctx context.Context, id int64, by failures.Act) error
@@ -124,8 +130,8 @@ type Snapshot struct {
 // Message is a stored message. Its Stored is nil if the user may not read headers and bodies.
 type Message struct {
 	failures.Message
-	Entry  triage.Entry
-	Hidden []string // the values that the console has masked
+	Entry  triage.Entry // its description for the output
+	Hidden []string     // the values that the console has masked
 }
 
 // OpenUnedited opens the message with this number. If that is an edited copy which has failed, it opens the original

@@ -15,7 +15,7 @@ func FilterFromArgs(args []string) failures.Filter { return failures.Filter(stri
 func NumberFilter(numbers ...int64) failures.Filter {
 	var parts []string
 	for _, n := range numbers {
-		parts = append(parts, fmt.Sprint("number:", n))
+		parts = append(parts, fmt.Sprint("number:", n)) // conditions on the number are alternatives
 	}
 	return FilterFromArgs(parts)
 }

@@ -53,7 +53,7 @@ func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filt
 	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
 		return done, err
 	}
-	warnOfHiddenValues := ms.hiding().WatchExport()
+	warnOfHiddenValues := ms.hiding().WatchExport() // an export from the database is not masked
 	lines := json.NewEncoder(w)
 	lines.SetEscapeHTML(false)
 	const batchSize = 500
@@ -71,6 +71,8 @@ func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filt
 	return done, nil
 }
 
+// localGroups adds to [failures.Groups] what a console does for its clients. For a part of a group that was split by a
+// field, ShowValue writes that field's value into the headline.
 type localGroups struct {
 	failures.Groups
 	store *failures.Store
@@ -93,8 +95,8 @@ func (gs localGroups) Get(ctx context.Context, id string) (failures.Group, error
 }
 
 func (gs localGroups) Common(ctx context.Context, id string) (*columns.Common, error) {
-	rows, more, err := gs.store.Messages.Sample(ctx, failures.Filter("").And("group", id))
-	return columns.Compare(rows, more), err
+	rows, hasMoreMessages, err := gs.store.Messages.Sample(ctx, failures.Filter("").And("group", id))
+	return columns.Compare(rows, hasMoreMessages), err
 }
 
 func (gs localGroups) Advice(ctx context.Context, s *Snapshot, f failures.Filter, id string) (advice.Advice, error) {

@@ -39,6 +39,7 @@ func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot)
 	if details.FirstBody, err = ps.FirstBody(ctx, p.ID); err != nil {
 		return details, err
 	}
+	// Wrappers are dead letters that look like an error report around the real message.
 	details.Warnings = append(details.Warnings, details.FirstBody.Warnings(p.Wrappers)...)
 	details.Compared, err = ps.store.Messages.Compared(ctx, p.Filter, details.Sample)
 	return details, err
@@ -52,12 +53,12 @@ func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, 
 		return ps.SampleDiff(ctx, p.ID)
 	}
 	const onlyTroubled = false
-	items, err := ps.Items(ctx, p.ID, onlyTroubled, failures.Paging{Size: 1})
+	items, err := ps.Items(ctx, p.ID, onlyTroubled, failures.Paging{Size: 1}) // such an edit is for one message
 	if err != nil || len(items.Items) == 0 {
 		return nil, err
 	}
 	lines := []string{edit.What + render.UnlessZero(", key ", edit.Key) + render.UnlessZero(", content type ", edit.ContentType)}
-	if p.Kind == failures.Answer {
+	if p.Kind == failures.Answer { // a reply is a new message, so all its lines count as added
 		return append(lines, msgdiff.Marked("+", msgdiff.Readable(edit.Body))...), nil
 	}
 	m, err := ps.store.Messages.Get(ctx, items.Items[0].Number)

@@ -61,6 +61,7 @@ func (l localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, 
 type remotePayloads struct{ api *consoleapi.Client }
 
 func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, visit func(int64, *broker.Stored) error) error {
+	// The route "drained" streams the messages that the store has taken from a queue, and then a line with End set.
 	stream, err := r.api.Stream(ctx, "drained", params("broker", p.Broker, "queue", p.Queue))
 	if err != nil {
 		return r.explainMissingRoute(err)
@@ -103,7 +104,7 @@ func readTransfer(t envelope.Transfer) (*broker.Stored, error) {
 func (r remotePayloads) Original(ctx context.Context, number int64, why string) (*broker.Stored, error) {
 	var t envelope.Transfer
 	err := r.api.Post(ctx, fmt.Sprint("messages/", number, "/original"), params("why", why), &t)
-	if errors.Is(err, failures.ErrInvalid) && why == "" {
+	if errors.Is(err, failures.ErrInvalid) && why == "" { // the console has demanded a reason
 		return nil, cmdutil.Usagef("message %d has hidden values. To reveal them, give --why with your reason for the audit log", number)
 	}
 	if err != nil {

@@ -41,9 +41,9 @@ func params(pairs ...any) url.Values {
 	return all
 }
 
-// stopOnCancel asks the console to stop searching for f if ctx has ended, as after Ctrl-C. Otherwise the console would
-// finish the search, and then the action that the user has given up.
-func stopOnCancel(ctx context.Context, api *consoleapi.Client, f failures.Filter) {
+// stopSearchIfCancelled asks the console to stop searching for f if ctx has ended, as after Ctrl-C. Otherwise the
+// console would finish the search, and then the action that the user has given up.
+func stopSearchIfCancelled(ctx context.Context, api *consoleapi.Client, f failures.Filter) {
 	if ctx.Err() == nil {
 		return
 	}
@@ -63,9 +63,9 @@ func (r remoteRecords) Status(ctx context.Context) (s Snapshot, err error) {
 	defer cancel()
 	err = r.api.Get(ctx, "status", nil, &s)
 	switch {
-	case errors.Is(err, failures.ErrNotFound):
+	case errors.Is(err, failures.ErrNotFound): // the console lacks this route
 		err = consoleapi.TooOld(r.api.URL)
-	case err == nil && s.At.IsZero():
+	case err == nil && s.At.IsZero(): // a console's status has the time of the store
 		err = cmdutil.Usagef("%s is not a Holdfast console", r.api.URL)
 	}
 	for i := range min(len(s.Places), len(s.PlaceDetails)) { // the JSON of a Place has no BrokerID

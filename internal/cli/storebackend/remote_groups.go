@@ -74,9 +74,9 @@ func groupRoute(id string) (string, error) {
 	return "failures/" + url.PathEscape(id), nil
 }
 
-// page requests the page of one group. The parameter "size" is how many of its messages the console lists, and so can
-// compare for Common. With "exact", it suggests no columns for them.
-func (gs remoteGroups) page(ctx context.Context, id string, query url.Values) (g remoteGroup, err error) {
+// getPage requests the page of one group. The parameter "size" is how many of its messages the console lists, and so
+// can compare for Common. With "exact", it suggests no columns for them.
+func (gs remoteGroups) getPage(ctx context.Context, id string, query url.Values) (g remoteGroup, err error) {
 	route, err := groupRoute(id)
 	if err == nil {
 		err = gs.api.Get(ctx, route, query, &g)
@@ -85,12 +85,12 @@ func (gs remoteGroups) page(ctx context.Context, id string, query url.Values) (g
 }
 
 func (gs remoteGroups) Get(ctx context.Context, id string) (failures.Group, error) {
-	g, err := gs.page(ctx, id, params("exact", true, "size", 1))
+	g, err := gs.getPage(ctx, id, params("exact", true, "size", 1))
 	return g.Group, err
 }
 
 func (gs remoteGroups) Common(ctx context.Context, id string) (*columns.Common, error) {
-	g, err := gs.page(ctx, id, params("exact", true, "size", columns.SampleSize))
+	g, err := gs.getPage(ctx, id, params("exact", true, "size", columns.SampleSize))
 	return g.Common, err
 }
 
@@ -127,8 +127,8 @@ func (gs remoteGroups) Part(ctx context.Context, id string, by failures.Act) err
 	return gs.change(ctx, id, "part", params("why", by.Why))
 }
 
-func (gs remoteGroups) Split(ctx context.Context, id string, blank int, by failures.Act) error {
-	return gs.change(ctx, id, "split", params("blank", blank, "why", by.Why))
+func (gs remoteGroups) Split(ctx context.Context, id string, placeholder int, by failures.Act) error {
+	return gs.change(ctx, id, "split", params("blank", placeholder, "why", by.Why))
 }
 
 func (gs remoteGroups) SplitBy(ctx context.Context, id, field string, by failures.Act) error {

@@ -80,15 +80,15 @@ func (ms remoteMessages) Numbers(ctx context.Context, f failures.Filter, limit i
 	return numbers, nil
 }
 
-// values asks for the fields of the listed messages, and for the values that f compares.
-func (ms remoteMessages) values(ctx context.Context, f failures.Filter, listed []failures.Summary) (all remoteMessageList, err error) {
+// fieldValues asks for the fields of the listed messages, and for the values that f compares.
+func (ms remoteMessages) fieldValues(ctx context.Context, f failures.Filter, listed []failures.Summary) (all remoteMessageList, err error) {
 	all = remoteMessageList{Fields: map[int64]map[string]string{}}
 	for batch := range slices.Chunk(listed, MaxNumbersInFilter) {
-		chosen := f.Without("number")
+		batchFilter := f.Without("number")
 		for _, m := range batch {
-			chosen = chosen.And("number", fmt.Sprint(m.Number))
+			batchFilter = batchFilter.And("number", fmt.Sprint(m.Number))
 		}
-		list, err := ms.list(ctx, chosen, failures.Paging{Size: len(batch)}, withFields)
+		list, err := ms.list(ctx, batchFilter, failures.Paging{Size: len(batch)}, withFields)
 		if err != nil {
 			return all, err
 		}
@@ -103,12 +103,12 @@ func (ms remoteMessages) values(ctx context.Context, f failures.Filter, listed [
 }
 
 func (ms remoteMessages) Fields(ctx context.Context, listed []failures.Summary) (map[int64]map[string]string, error) {
-	list, err := ms.values(ctx, "state:all", listed)
+	list, err := ms.fieldValues(ctx, "state:all", listed)
 	return list.Fields, err
 }
 
 func (ms remoteMessages) Compared(ctx context.Context, f failures.Filter, listed []failures.Summary) (map[int64]string, error) {
-	list, err := ms.values(ctx, f, listed)
+	list, err := ms.fieldValues(ctx, f, listed)
 	return list.Compared, err
 }
 
@@ -124,6 +124,7 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bodyBytes int) 
 			BodyMasked bool `json:"body_masked"`
 		}
 	}
+	// With "typed", the console adds the body and the typed headers to Record.
 	if err := ms.api.Get(ctx, fmt.Sprint("messages/", number), params("typed", true, "bytes", bodyBytes), &page); err != nil {
 		return Message{}, err
 	}
@@ -152,10 +153,10 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bodyBytes int) 
 }
 
 // Export downloads the messages of f up to the highest of numbers, because the console's export takes a filter. It
-// copies at most len(numbers) of them to w.
+// copies at most len(numbers) of them to w. numbers must not be empty.
 func (ms remoteMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (done Exported, err error) {
 	f = f.Without("upto").And("upto", fmt.Sprint(slices.Max(numbers)))
-	defer stopOnCancel(ctx, ms.api, f)
+	defer stopSearchIfCancelled(ctx, ms.api, f)
 	file, err := ms.api.Download(ctx, "export", params("q", f, "why", by.Why))
 	if err != nil {
 		return done, err

@@ -16,7 +16,7 @@ type Parker struct {
 // Parker returns a parker for the brokers of the same console.
 func (h *Holds) Parker(acceptRisks []string) Parker { return Parker{h, acceptRisks} }
 
-// Preview is [parking.Parker.Preview].
+// Preview is [parking.Parker.Preview]. The console calls the messages that may block a queue its suspects.
 func (p Parker) Preview(ctx context.Context, r parking.Request) (parking.Report, error) {
 	return p.post(ctx, "queue/suspects", r, "observe", r.Observe, "message_id", r.MessageIDs, "q", r.Filter)
 }

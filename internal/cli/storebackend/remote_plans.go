@@ -29,18 +29,18 @@ type remotePlanPage struct {
 // messages an undo has brought back, or for how many plans an announced release is new.
 type remoteAction struct{ Plan, Count int64 }
 
-func (ps remotePlans) page(ctx context.Context, id int64, query url.Values) (page remotePlanPage, err error) {
+func (ps remotePlans) getPage(ctx context.Context, id int64, query url.Values) (page remotePlanPage, err error) {
 	err = ps.api.Get(ctx, fmt.Sprint("plans/", id), query, &page)
 	return page, err
 }
 
 func (ps remotePlans) Get(ctx context.Context, id int64) (failures.Plan, error) {
-	page, err := ps.page(ctx, id, params("size", 1))
+	page, err := ps.getPage(ctx, id, params("size", 1))
 	return page.Plan, err
 }
 
 func (ps remotePlans) Details(ctx context.Context, p *failures.Plan, _ *Snapshot) (PlanDetails, error) {
-	page, err := ps.page(ctx, p.ID, params("size", 1))
+	page, err := ps.getPage(ctx, p.ID, params("size", 1))
 	details := page.PlanDetails
 	// The console gives the id as the title of a group that retention has removed.
 	maps.DeleteFunc(details.Titles, func(id, title string) bool { return title == id })
@@ -48,13 +48,13 @@ func (ps remotePlans) Details(ctx context.Context, p *failures.Plan, _ *Snapshot
 		details.Changes[i] = render.Printable(line)
 	}
 	if p.Edit != nil {
-		details.Changes = slices.Insert(details.Changes, 0, p.Edit.What)
+		details.Changes = slices.Insert(details.Changes, 0, p.Edit.What) // the edit in words precedes its diff
 	}
 	return details, err
 }
 
-func (ps remotePlans) Items(ctx context.Context, id int64, troubled bool, p failures.Paging) (failures.Page[failures.Item], error) {
-	page, err := ps.page(ctx, id, params("all", !troubled, "from", p.From, "size", p.Size))
+func (ps remotePlans) Items(ctx context.Context, id int64, onlyTroubled bool, p failures.Paging) (failures.Page[failures.Item], error) {
+	page, err := ps.getPage(ctx, id, params("all", !onlyTroubled, "from", p.From, "size", p.Size))
 	return failures.Page[failures.Item]{Items: page.Items, Next: page.Next}, err
 }
 
@@ -77,7 +77,7 @@ func (ps remotePlans) ChangeEdit(ctx context.Context, id int64, changes []string
 	return ps.Get(ctx, made.Plan)
 }
 
-func (ps remotePlans) control(ctx context.Context, id int64, action string, form url.Values) (done remoteAction, err error) {
+func (ps remotePlans) postAction(ctx context.Context, id int64, action string, form url.Values) (done remoteAction, err error) {
 	err = ps.api.Post(ctx, fmt.Sprint("plans/", id, "/", action), form, &done)
 	return done, err
 }
@@ -91,33 +91,33 @@ func (ps remotePlans) Start(ctx context.Context, id int64, o StartOptions, by fa
 	} else if o.AfterRelease {
 		action = "after-release"
 	}
-	_, err := ps.control(ctx, id, action, form)
+	_, err := ps.postAction(ctx, id, action, form)
 	return err
 }
 
 func (ps remotePlans) Approve(ctx context.Context, id int64, hash string, by failures.Act) error {
-	_, err := ps.control(ctx, id, "approve", params("hash", hash, "why", by.Why))
+	_, err := ps.postAction(ctx, id, "approve", params("hash", hash, "why", by.Why))
 	return err
 }
 
 func (ps remotePlans) Pause(ctx context.Context, id int64, by failures.Act) error {
-	_, err := ps.control(ctx, id, "pause", params("why", by.Why))
+	_, err := ps.postAction(ctx, id, "pause", params("why", by.Why))
 	return err
 }
 
 func (ps remotePlans) Cancel(ctx context.Context, id int64, by failures.Act) error {
-	_, err := ps.control(ctx, id, "cancel", params("why", by.Why))
+	_, err := ps.postAction(ctx, id, "cancel", params("why", by.Why))
 	return err
 }
 
 func (ps remotePlans) SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error {
 	// params would leave out the number 0, which lifts the limit, so pass the rate as text.
-	_, err := ps.control(ctx, id, "rate", params("rate", fmt.Sprint(rate), "why", by.Why))
+	_, err := ps.postAction(ctx, id, "rate", params("rate", fmt.Sprint(rate), "why", by.Why))
 	return err
 }
 
 func (ps remotePlans) Undo(ctx context.Context, id int64, by failures.Act) (int64, error) {
-	done, err := ps.control(ctx, id, "undo", params("why", by.Why))
+	done, err := ps.postAction(ctx, id, "undo", params("why", by.Why))
 	return done.Count, err
 }
 
@@ -134,7 +134,7 @@ func (ps remotePlans) FinishDiscard(ctx context.Context, id int64) error {
 		if err != nil || !p.Stage.Active() {
 			return err
 		}
-		s, err := remoteRecords(ps).Status(ctx)
+		s, err := remoteRecords(ps).Status(ctx) // both types only wrap the client
 		if err != nil {
 			return err
 		}

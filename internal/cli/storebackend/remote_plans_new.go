@@ -35,12 +35,12 @@ func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.A
 	return p, err
 }
 
-func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (would failures.DryRun, err error) {
-	err = ps.postRequest(ctx, r, "", "plans/dry-run", "dry-run", &would)
+func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (result failures.DryRun, err error) {
+	err = ps.postRequest(ctx, r, "", "plans/dry-run", "dry-run", &result)
 	if errors.Is(err, failures.ErrNotFound) {
 		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
 	}
-	return would, err
+	return result, err
 }
 
 // postRequest posts r as a form to route. The edit of a single message goes to a route of that message instead, which
@@ -65,7 +65,7 @@ func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, 
 		if err := ps.addHeldOptions(ctx, form, r); err != nil {
 			return err
 		}
-		defer stopOnCancel(ctx, ps.api, r.Filter)
+		defer stopSearchIfCancelled(ctx, ps.api, r.Filter)
 	}
 	return ps.api.Post(ctx, route, form, result)
 }
@@ -104,7 +104,7 @@ func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.R
 	if !bytes.Equal(r.Edit.Body, original.Body) {
 		// The console expects the decoded text, and encodes it again, as by compressing it.
 		text := content.Decode(content.Edited(original, r.Edit.Body, r.Edit.Headers)).Text
-		if !utf8.Valid(text) {
+		if !utf8.Valid(text) { // it does not decode to text, so send the body as it is
 			text = r.Edit.Body
 		}
 		form.Set("body", string(text))

@@ -40,14 +40,14 @@ func (s localSources) List(ctx context.Context) ([]queuestate.Status, error) {
 	}
 	stored, err := s.countStored(ctx)
 	for i := range overview.Queues {
-		stored.Count(&overview.Queues[i])
+		stored.Count(&overview.Queues[i]) // writes the number of stored messages into the status
 	}
 	return overview.Queues, err
 }
 
 func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.Detail, error) {
-	const history = time.Hour
-	detail, err := s.Detail(ctx, incident.Survey{}, in, history)
+	const historyLength = time.Hour
+	detail, err := s.Detail(ctx, incident.Survey{}, in, historyLength)
 	if err != nil {
 		return detail, err
 	}
@@ -57,8 +57,8 @@ func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.D
 }
 
 func (s localSources) Report(ctx context.Context, in incident.Source) (findings.QueueReport, error) {
-	const history = time.Minute // only the findings are needed
-	detail, err := s.Detail(ctx, incident.Survey{}, in, history)
+	const historyLength = time.Minute // only the findings are needed
+	detail, err := s.Detail(ctx, incident.Survey{}, in, historyLength)
 	const gap = "its consumers, and the details of findings: they are not in the database. Ask serve's console (holdfast login), or run holdfast doctor"
 	return findings.QueueReport{Findings: findings.FromRecord(detail.Findings), NotChecked: []string{gap}}, err
 }
@@ -87,7 +87,7 @@ func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err e
 	err = s.api.Get(ctx, "queues", nil, &page)
 	for _, q := range page.Queues {
 		if q.Status != nil {
-			all = append(all, withFailed(withUnknownWaitsIfOld(*q.Status), q.Failed, q.Waiting))
+			all = append(all, withFailedCount(withUnknownWaitsIfOld(*q.Status), q.Failed, q.Waiting))
 		}
 	}
 	return all, err
@@ -100,7 +100,7 @@ func (s remoteSources) Get(ctx context.Context, in incident.Source) (detail queu
 	}
 	err = s.api.Get(ctx, "queue", params("broker", in.Broker, "queue", in.Queue), &page)
 	detail = page.Detail
-	detail.Status = withFailed(withUnknownWaitsIfOld(detail.Status), page.AllFailed, detail.Failed)
+	detail.Status = withFailedCount(withUnknownWaitsIfOld(detail.Status), page.AllFailed, detail.Failed)
 	return detail, err
 }
 
@@ -125,11 +125,11 @@ func (s remoteSources) Report(ctx context.Context, in incident.Source) (findings
 	}, nil
 }
 
-// withFailed sets the number of failed messages in s. all is nil if an older serve has sent only the number in its
-// store, which then counts as a lower bound.
-func withFailed(s queuestate.Status, all *int64, stored int64) queuestate.Status {
-	if all != nil {
-		s.Failed = *all
+// withFailedCount sets the number of failed messages in s. allFailed is nil if an older serve has sent only the number
+// in its store, which then counts as a lower bound.
+func withFailedCount(s queuestate.Status, allFailed *int64, stored int64) queuestate.Status {
+	if allFailed != nil {
+		s.Failed = *allFailed
 		return s
 	}
 	s.FailedCount = contents.Failed(contents.Place{Failed: stored, IsIncomplete: true})
@@ -153,7 +153,7 @@ func (s remoteSources) Steer(ctx context.Context, in incident.Source, c queuesta
 	if c.Action == queuestate.Limit { // params would leave out a rate of 0
 		form.Set("rate", fmt.Sprint(c.Rate))
 	}
-	if c.Action == queuestate.PassBrake {
+	if c.Action == queuestate.PassBrake { // turns off the brake, which pauses a consumer when most messages fail
 		form.Set("duration", c.For.String())
 	}
 	for _, state := range c.States {

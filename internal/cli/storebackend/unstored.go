@@ -17,26 +17,26 @@ const heldReadWait = 30 * time.Second
 // Unstored describes the failed messages that are still on their broker. It passes nil to [unstored.Of] if the hold
 // queues were not read, so that serve's counts are used.
 func (gs localGroups) Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error) {
-	states, err := localSources{gs.store.SourceQueues(), gs.store}.List(ctx)
+	queueStates, err := localSources{gs.store.SourceQueues(), gs.store}.List(ctx)
 	if err != nil {
 		return unstored.Messages{}, err
 	}
-	names, err := spellings.Load(ctx, gs.store)
+	queueSpellings, err := spellings.Load(ctx, gs.store)
 	if err != nil {
 		return unstored.Messages{}, err
 	}
 	// A topic in f also means its consumer groups, as it does for stored messages.
-	f = unstored.WithGroups(f, states, names)
-	if !unstored.MayBeHeld(states) { // the hold queues are not worth reading
-		return unstored.Of(f, states, names, nil), nil
+	f = unstored.WithGroups(f, queueStates, queueSpellings)
+	if !unstored.MayBeHeld(queueStates) { // the hold queues are not worth reading
+		return unstored.Of(f, queueStates, queueSpellings, nil), nil
 	}
 	readCtx, cancel := context.WithTimeout(ctx, heldReadWait)
 	defer cancel()
 	held, err := gs.store.Plans.CountHeld(readCtx, f)
 	if err != nil { // fall back on the counts, and fail only if the command itself was cancelled
-		return unstored.Of(f, states, names, nil), ctx.Err()
+		return unstored.Of(f, queueStates, queueSpellings, nil), ctx.Err()
 	}
-	return unstored.Of(f, states, names, &unstored.Read{HeldCount: held}), nil
+	return unstored.Of(f, queueStates, queueSpellings, &unstored.Read{HeldCount: held}), nil
 }
 
 // Unstored turns an error into a note that the held messages were not counted, because an older console refuses this

@@ -31,7 +31,7 @@ func NewAudit(r *cmdutil.Runtime) *cobra.Command {
 				}
 			}
 			if session.CSV() {
-				return writeAuditCSV(ctx, session, f, page.Given)
+				return writeAuditCSV(ctx, session, f, page.Given) // Given is 0, for all rows, unless --limit was typed
 			}
 			events, err := session.Audit(ctx, f, page.Paging)
 			if err != nil {

@@ -19,7 +19,7 @@ import (
 // matches have changed since.
 func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
-	var yes bool
+	var skipPreview bool
 	var field, why, hash string
 	cmd := &cobra.Command{
 		Use:     "erase",
@@ -27,12 +27,12 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast erase\n  holdfast erase --field body.customer.id\n  holdfast erase --yes --why 'request 118'",
 		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
-			session.NoteConsole()
-			value, err := readErasedValue(ctx, session)
+			session.NoteConsole() // tells the user if the change goes through a console
+			value, err := readValueToErase(ctx, session)
 			if err != nil {
 				return err
 			}
-			if yes {
+			if skipPreview {
 				return eraseValue(ctx, session, field, value, hash, why)
 			}
 			return previewErasure(ctx, session, field, value, why)
@@ -40,7 +40,7 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	}
 	db.Add(cmd)
 	cmd.Flags().StringVar(&field, "field", "", "erase only messages with the value in this `FIELD`, such as body.customer.id or header.tenant")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "erase for good; without it, you get a preview")
+	cmd.Flags().BoolVarP(&skipPreview, "yes", "y", false, "erase for good; without it, you get a preview")
 	cmd.Flags().StringVar(&why, "why", "", "the `REASON`, for the audit log")
 	cmd.Flags().StringVar(&hash, "hash", "", "with --yes, erase nothing unless it matches the preview with this `HASH`")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
@@ -55,7 +55,7 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func readErasedValue(ctx context.Context, session *storesession.Session) (string, error) {
+func readValueToErase(ctx context.Context, session *storesession.Session) (string, error) {
 	if session.StdinTerminal {
 		return session.Ask(ctx, "Address or id to erase:"), ctx.Err()
 	}
@@ -92,6 +92,7 @@ func eraseValue(ctx context.Context, session *storesession.Session, field, value
 	return err
 }
 
+// printErasure prints a preview, or the result of an erasure.
 func printErasure(session *storesession.Session, erasure failures.Erasure) {
 	if session.JSON() {
 		session.EmitIfJSON(struct {

@@ -37,9 +37,9 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Show the counters, the queues and the open plans; exit code 1 if something needs attention",
 		Args:  cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
-			troubles := session.Problems()
+			problems := session.Problems()
 			if recount {
-				store, err := session.Database("--recount", "Leave it out")
+				store, err := session.Database("--recount", "Leave it out") // through a console, an error with this advice
 				if err != nil {
 					return err
 				}
@@ -47,18 +47,18 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				troubles = append(troubles, differences...)
+				problems = append(problems, differences...)
 				if len(differences) == 0 {
-					defer session.Notef("the rows agree with the counters")
+					defer session.Notef("the rows agree with the counters") // after the status
 				}
 			}
-			showStatus(session, troubles)
-			session.WarnOfLeftOut()
+			printStatus(session, problems)
+			session.WarnOfLeftOut() // of failed messages that the store does not have
 			if session.Snapshot.MigrationPending {
 				session.Notef("%s", failuredb.PendingMigration)
 			}
-			if len(troubles) > 0 {
-				return cmdutil.Incomplete(strings.Join(troubles, "\n"))
+			if len(problems) > 0 {
+				return cmdutil.Incomplete(strings.Join(problems, "\n"))
 			}
 			return nil
 		}),
@@ -120,11 +120,11 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 			if err := store.Migrate(ctx); err != nil {
 				return err
 			}
-			status, err := store.BriefStatus(ctx)
+			after, err := store.BriefStatus(ctx)
 			if err != nil {
 				return err
 			}
-			if status.MigrationPending { // Migrate returns no error if the role may not create tables
+			if after.MigrationPending { // Migrate returns no error if the role may not create tables
 				return cmdutil.Incomplete("the database has refused the migration: use a role that may create tables in the store's schema")
 			}
 			return session.ReportAction("migrate", "", "this release's tables were added: the failure store is up to date")
@@ -134,9 +134,9 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func showStatus(session *storesession.Session, troubles []string) {
+func printStatus(session *storesession.Session, problems []string) {
 	if session.JSON() {
-		session.EmitIfJSON(session.StatusLine(troubles))
+		session.EmitIfJSON(session.StatusLine(problems))
 		return
 	}
 	session.Printf("%s", session.CountersText())

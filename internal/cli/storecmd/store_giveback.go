@@ -89,7 +89,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 		return err
 	}
 	plans, err := server.GiveBackAccepting(ctx, filter, f.acceptRisks, r.AuditAction(f.why))
-	if err != nil && len(plans) == 0 {
+	if err != nil && len(plans) == 0 { // with plans, some messages may have been returned, so report despite the error
 		return err
 	}
 	reportCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // also report after a signal
@@ -104,21 +104,21 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, service
 	if err != nil {
 		return err
 	}
-	for _, p := range failureQueues {
-		b, known := service.Opened(p.Broker)
-		if !known { // the give-back will refuse these messages, and say why
+	for _, failureQueue := range failureQueues {
+		b, isOpen := service.Opened(failureQueue.Broker)
+		if !isOpen { // the give-back will refuse these messages, and say why
 			continue
 		}
 		checker, err := r.NewChecker(moves.Config{Move: queues.Move{Kind: queues.GiveBack}, Driver: b.Driver, Rules: b.Rules}, f.acceptRisks)
 		if err != nil {
 			return err
 		}
-		fromThisQueue := filter.Without("broker").Without("place").And("broker", p.Broker).And("place", p.Queue)
-		waiting, err := store.Messages.Count(ctx, fromThisQueue)
+		fromThisQueue := filter.Without("broker").Without("place").And("broker", failureQueue.Broker).And("place", failureQueue.Queue)
+		toReturn, err := store.Messages.Count(ctx, fromThisQueue)
 		if err != nil {
 			return err
 		}
-		if err := checker.Expect(ctx, p.Queue, int(waiting.N)); err != nil {
+		if err := checker.Expect(ctx, failureQueue.Queue, int(toReturn.N)); err != nil {
 			return fmt.Errorf("nothing was returned: %w\nto return only the messages of other queues, give place:QUEUE", err)
 		}
 	}
@@ -173,20 +173,20 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, store *failures.Sto
 // advice says what to do about the messages that were not returned. Another run cannot return those that match
 // sensitive_keys, the rule for messages with secrets.
 func (g *giveBackResult) advice() string {
-	const again = "some messages were not returned: keep the database, and run the same command again"
-	secretRefusal := queues.Secret.Refusef(sensitive.Refusal)
+	const runAgain = "some messages were not returned: keep the database, and run the same command again"
+	secretRefusal := queues.Secret.Refusef(sensitive.Refusal) // the reason under which a plan counts those messages
 	var secrets int64
 	for i := range g.Plans { // each plan refuses the same secret messages, so a sum would be too high
 		secrets = max(secrets, g.Plans[i].Refused[secretRefusal]+g.Plans[i].Skipped[secretRefusal])
 	}
 	switch {
 	case secrets == 0:
-		return again
+		return runAgain
 	case g.Waiting == failures.Count{N: secrets}: // all that have stayed are secret
 		return "only messages that match sensitive_keys were not returned, and they never will be: " +
 			"discard them with holdfast discard --filter FILTER --why REASON"
 	default:
-		return again + " for those that do not match sensitive_keys"
+		return runAgain + " for those that do not match sensitive_keys"
 	}
 }
 

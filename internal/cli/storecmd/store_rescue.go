@@ -66,12 +66,12 @@ func (f *rescueFlags) run(ctx context.Context, r *cmdutil.Runtime, file, folder 
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		return cmdutil.Usagef("%w: name a folder that does not exist yet", err)
 	}
-	out := &rescueFolder{path: folder, files: map[string]*os.File{}, lines: map[string]int{}}
+	out := &rescueFolder{path: folder, files: map[string]*os.File{}, messageCounts: map[string]int{}}
 	rescued, err := s.Rescue(ctx, f.after, out.write)
 	if err = errors.Join(err, out.close()); err != nil {
 		return fmt.Errorf("%w\nthe rescue is not complete: remove the folder %s, and try again", err, folder)
 	}
-	return reportRescue(r, out.lines, rescued)
+	return reportRescue(r, out.messageCounts, rescued)
 }
 
 // explainUnrescuable replaces the error for a damaged store. Its usual advice is to run holdfast store rescue, which
@@ -88,13 +88,13 @@ func explainUnrescuable(err error) error {
 // rescueFolder writes the rescued messages in the format of holdfast export. It has a file for each broker, because one
 // import publishes to one broker.
 type rescueFolder struct {
-	path  string
-	files map[string]*os.File // by path
-	lines map[string]int      // how many messages each file has, by path
+	path          string
+	files         map[string]*os.File // by path
+	messageCounts map[string]int      // how many messages each file has, by path
 }
 
 func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
-	path := filepath.Join(f.path, filepath.Base(brokerName+".jsonl"))
+	path := filepath.Join(f.path, filepath.Base(brokerName+".jsonl")) // Base keeps the file inside the folder
 	if f.files[path] == nil {
 		file, err := cmdutil.CreatePrivateFile(path)
 		if err != nil {
@@ -102,7 +102,7 @@ func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
 		}
 		f.files[path] = file
 	}
-	f.lines[path]++
+	f.messageCounts[path]++
 	entry := triage.NewEntry(m, triage.Detail{Headers: true, Body: true})
 	// Removal tells an import that this message has left its queue, so an equal one that is there now is another
 	// message. The value is the same in each run, so two rescues write the same line for a message.
@@ -133,7 +133,7 @@ func reportRescue(r *cmdutil.Runtime, files map[string]int, rescued failures.Res
 		if len(files) == 0 {
 			fmt.Fprintln(r.Stdout, "rescued no message")
 		}
-		if rescued.Settled > 0 {
+		if rescued.Settled > 0 { // a plan is a bulk operation, such as a replay or a discard
 			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", textfmt.Count(int(rescued.Settled), "message"))
 		}
 		if rescued.Removed > 0 {

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
-// A store that was restored from a backup has forgotten what its plans have sent since, and which logins were revoked.
-// holdfast serve tries to notice a restore, but a crash can look the same. With these commands, a person says which it
-// was.
+// A store that was restored from a backup has forgotten what its plans (bulk operations, such as replays) have sent
+// since, and which logins were revoked. holdfast serve tries to notice a restore, but a crash can look the same. With
+// these commands, a person says which it was.
 
 func newDeclareRestore(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags

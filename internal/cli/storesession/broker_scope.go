@@ -58,19 +58,19 @@ const (
 
 // Coverage says how much of p the user's role lets the command see. p must be one of [BrokerScope.Places].
 func (b *BrokerScope) Coverage(p failures.Place) Coverage {
-	s := b.snapshot
+	snapshot := b.snapshot
 	switch {
 	case !b.remote:
 		return CoversAll
-	case len(s.PlaceDetails) != len(s.Places): // an older console does not say
+	case len(snapshot.PlaceDetails) != len(snapshot.Places): // an older console does not say
 		return CoversNothing
-	case s.Whole: // the role covers all queues
+	case snapshot.Whole: // the role covers all queues
 		return CoversAll
 	case b.Match(p) != queues.SameBroker: // the store may have a better match with that name, which the role hides
 		return CoversNothing
-	case s.PlaceDetails[slices.Index(s.Places, p)].Own:
+	case snapshot.PlaceDetails[slices.Index(snapshot.Places, p)].Own: // the role covers the queue after which p is named
 		return CoversAll
-	case s.WaitingIn(p) > 0:
+	case snapshot.WaitingIn(p) > 0: // the user can see some stored messages from p
 		return CoversPart
 	}
 	return CoversNothing
@@ -98,7 +98,7 @@ func (b *BrokerScope) Limit(f failures.Filter) (failures.Filter, error) {
 	namedInFilter := f.Values("broker")
 	namesOther := slices.ContainsFunc(namedInFilter, func(name string) bool { return !isCommandsBroker[name] })
 	switch {
-	case !mayHaveOthers:
+	case !mayHaveOthers: // all the store's queues are on the command's broker
 		return f, nil
 	case len(isCommandsBroker) == 0, namesOther:
 		return f, cmdutil.Incomplete("nothing was done: these stored messages are not known to come from the broker of --broker. " +

@@ -13,13 +13,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 )
 
-// Export writes the stored messages that r selects as JSON lines to a new file, or to stdout if file is empty. why is
-// the reason for the audit log.
-func (s *Session) Export(ctx context.Context, r failures.Request, file, why string) error {
-	s.Notef("selects %s", render.Printable(r.Filter.Describe(s.Snapshot.At)))
-	numbers, unchecked, err := s.SelectNumbers(ctx, r.Filter, r.Limit)
+// Export writes the stored messages that request selects as JSON lines to a new file, or to stdout if file is empty.
+// why is the reason for the audit log.
+func (s *Session) Export(ctx context.Context, request failures.Request, file, why string) error {
+	s.Notef("selects %s", render.Printable(request.Filter.Describe(s.Snapshot.At)))
+	numbers, unchecked, err := s.SelectNumbers(ctx, request.Filter, request.Limit)
 	if err == nil {
-		err = s.ExportNumbers(ctx, r.Filter, numbers, file, why)
+		err = s.ExportNumbers(ctx, request.Filter, numbers, file, why)
 	}
 	if err == nil && file != "" {
 		s.EmitIfJSON(WithUnchecked(map[string]any{"type": "result", "verb": "exported", "moved": len(numbers)}, unchecked))

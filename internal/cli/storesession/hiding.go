@@ -16,14 +16,15 @@ import (
 // A command must not print credentials, nor the fields and headers that the configuration hides. A console masks what
 // its rules hide before it sends a message. A database returns messages whole, so the command masks them itself.
 
-// Hide masks, in place, the values of m that the command must not print.
-func (s *Session) Hide(m *storebackend.Message, show triage.Detail) {
+// Hide masks, in place, the values of m that the command must not print. m has the message twice: Stored is the
+// broker's form, and Entry is its description for the output. detail says how much Entry includes.
+func (s *Session) Hide(m *storebackend.Message, detail triage.Detail) {
 	if s.Remote() {
 		s.hideCredentials(m)
 		return
 	}
 	hiding := s.Hiding()
-	m.Entry = hiding.Entry(m.Stored, show)
+	m.Entry = hiding.Entry(m.Stored, detail)
 	m.Error = hiding.Text(m.Stored, m.Error)
 	if !s.JSON() { // JSON output leaves Stored out
 		m.Stored = hiding.Stored(m.Stored)
@@ -70,7 +71,7 @@ func (s *Session) hideCredentials(m *storebackend.Message) {
 	view := masked.Of(redact.Rules{}, m.Stored) // without rules, a view still hides credentials
 	shown := view.Stored()
 	m.Entry = view.Entry(m.Entry)
-	if body := shown.Message.Body; !bytes.Equal(body, m.Stored.Message.Body) {
+	if body := shown.Message.Body; !bytes.Equal(body, m.Stored.Message.Body) { // the body had credentials
 		m.Entry.Body = body
 		m.Entry.BodyText = string(body)
 	}

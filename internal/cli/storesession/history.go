@@ -15,7 +15,7 @@ func (s *Session) ListEvents(events []failures.Event) {
 			LineType
 			failures.Event
 		}{LineType{"event"}, e})
-		isPlanHash := strings.HasPrefix(e.Detail, "hash ") // holdfast plan show prints that
+		isPlanHash := strings.HasPrefix(e.Detail, "hash ") // left out, because holdfast plan show prints a plan's hash
 		if e.Detail != "" && !isPlanHash {
 			e.Why = strings.TrimSpace(e.Why + " (" + e.Detail + ")")
 		}

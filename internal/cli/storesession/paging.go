@@ -20,12 +20,12 @@ type PageFlags struct {
 	Given int
 }
 
-// AddLimit registers --limit, with size as its default. It also sets cmd.PreRunE, because the upper bound depends on
+// AddLimit registers --limit. It also sets cmd.PreRunE, because the upper bound depends on
 // --output.
-func (f *PageFlags) AddLimit(cmd *cobra.Command, size int) {
-	f.Size = size
+func (f *PageFlags) AddLimit(cmd *cobra.Command, defaultSize int) {
+	f.Size = defaultSize
 	errRange := fmt.Errorf("it must be 1 to %d, or any number with --output csv", storebackend.MaxPageSize)
-	usage := fmt.Sprintf("list at most `N`, up to %d (default %d); a CSV has all by default", storebackend.MaxPageSize, size)
+	usage := fmt.Sprintf("list at most `N`, up to %d (default %d); a CSV has all by default", storebackend.MaxPageSize, defaultSize)
 	cmd.Flags().Func("limit", usage, func(text string) (err error) {
 		f.Given, err = strconv.Atoi(text)
 		if err != nil || f.Given < 1 {
@@ -43,8 +43,8 @@ func (f *PageFlags) AddLimit(cmd *cobra.Command, size int) {
 }
 
 // Add registers --limit and --next.
-func (f *PageFlags) Add(cmd *cobra.Command, size int) {
-	f.AddLimit(cmd, size)
+func (f *PageFlags) Add(cmd *cobra.Command, defaultSize int) {
+	f.AddLimit(cmd, defaultSize)
 	cmd.Flags().Int64Var(&f.From, "next", 0, "continue a list from the `NUMBER` printed on the previous page")
 }
 

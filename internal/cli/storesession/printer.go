@@ -108,6 +108,7 @@ func (p *printer) PrintRows(t render.Table, shrinkable ...string) {
 	if p.JSON() || len(t.Rows) == 0 {
 		return
 	}
+	// Go from right to left, so that dropping a column does not shift those still to check.
 	for i, head := range slices.Backward(slices.Clone(t.Headers)) {
 		if !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
 			t.DropColumn(head)

@@ -48,7 +48,7 @@ func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 	if i < 0 {
 		return returning.Unsearched("run holdfast login, or set HOLDFAST_BROKER to serve's broker")
 	}
-	if strings.HasPrefix(brokerURL, "embedded:") && !s.Snapshot.Served { // opening it would start a server
+	if strings.HasPrefix(brokerURL, "embedded:") && !s.Snapshot.Served { // no serve runs, so opening it would start a server
 		return returning.Unsearched("the embedded broker does not run")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*returning.Timeout) // the list of queues and the search may each take one
@@ -74,53 +74,54 @@ func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 
 // returningSources returns the work queues on the command's broker whose failed messages go into the store. With an
 // error, the list may be incomplete.
-func (s *Session) returningSources(ctx context.Context, b app.Broker, brokerURL, brokerName string) (all []returning.Source, err error) {
-	template := returning.Source{Broker: brokerName, Driver: b, Bodies: true, Counted: map[string]int{}}
-	// If the catalog asks RabbitMQ's management API, keep the names and counts for the search.
+func (s *Session) returningSources(ctx context.Context, b app.Broker, brokerURL, brokerName string) (sources []returning.Source, err error) {
+	common := returning.Source{Broker: brokerName, Driver: b, Bodies: true, Counted: map[string]int{}}
+	// The catalog lists the broker's failure queues. If it asks RabbitMQ's management API for that, keep the queues' names
+	// (Listed) and their numbers of messages (Counted) for the search.
 	catalog := app.NewCatalog(b, brokerURL, func(ctx context.Context) ([]queues.FailureQueue, error) {
 		listed, err := s.listRabbitMQ(ctx, brokerURL)
 		for _, q := range listed {
-			template.Listed = append(template.Listed, q.Name)
-			template.Counted[q.Name] = q.Messages
+			common.Listed = append(common.Listed, q.Name)
+			common.Counted[q.Name] = q.Messages
 		}
 		return listed, err
 	})
-	var known []queues.FailureQueue
+	var listedQueues []queues.FailureQueue
 	if !catalog.CostlyList { // on SQS and Pub/Sub, a list takes requests for each queue
-		known, err = catalog.Known(ctx)
+		listedQueues, err = catalog.Known(ctx)
 	}
 	spellings, spellingsErr := storebackend.QueueNames(ctx, s.Sources)
 	err = errors.Join(err, spellingsErr)
-	var owners teams.Index
+	var owners teams.Index // finds the team that owns a queue
 	for _, team := range s.Snapshot.Policy.Teams {
 		_ = owners.Add(team.Name, string(team.Owns)) // the store has validated its teams
 	}
-	names, complete := s.sourceNames(b, brokerName, known)
+	names, complete := s.sourceNames(b, brokerName, listedQueues)
 	for _, name := range names {
-		source := template
+		source := common
 		source.Queue = name
 		source.Names = spellings
 		source.Team = owners.Of(spellings, brokerName, name)
-		all = append(all, source)
+		sources = append(sources, source)
 	}
 	if !complete {
-		return all, queues.ErrNoList
+		return sources, queues.ErrNoList
 	}
-	return all, err
+	return sources, err
 }
 
 // sourceNames returns the work queues whose failures end up in the store from this broker. It takes them from the
-// broker's list (known), from the names of parked queues, and from the stored messages. complete is false if the work
-// queue of some parked queue remains unknown, as when its name has a hash.
-func (s *Session) sourceNames(b app.Broker, brokerName string, known []queues.FailureQueue) (names []string, complete bool) {
+// broker's list of failure queues, from the names of parked queues, and from the stored messages. complete is false if
+// the work queue of some parked queue remains unknown, as when its name has a hash.
+func (s *Session) sourceNames(b app.Broker, brokerName string, listedQueues []queues.FailureQueue) (names []string, complete bool) {
 	complete = true
 	for _, p := range s.Snapshot.Places {
 		if p.Broker != brokerName {
 			continue
 		}
 		var q queues.FailureQueue
-		if i := slices.IndexFunc(known, func(q queues.FailureQueue) bool { return q.Name == p.Queue }); i >= 0 {
-			q = known[i]
+		if i := slices.IndexFunc(listedQueues, func(q queues.FailureQueue) bool { return q.Name == p.Queue }); i >= 0 {
+			q = listedQueues[i]
 		}
 		sources := slices.Concat(q.Sources, []string{queues.ParkedSource(b, p.Queue)})
 		for _, backlog := range s.Snapshot.Backlogs {

@@ -18,7 +18,7 @@ import (
 // It also returns, and warns of, the count of messages that the filter could not check, such as those whose body cannot
 // be decoded.
 func (s *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
-	ctx, collected := unchecked.Collect(ctx)
+	ctx, collected := unchecked.Collect(ctx) // the search reports such messages through the context
 	ctx, clearProgress := s.ShowSearch(ctx)
 	numbers, err := s.Messages.Numbers(ctx, f, limit)
 	clearProgress()

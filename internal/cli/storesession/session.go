@@ -49,7 +49,8 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	}
 }
 
-// Session is an open failure store, with a snapshot of its status and the means to print it.
+// Session is an open failure store, with a snapshot of its status and the means to print it. It reaches the store
+// either directly, in its database, or through the HTTP API of a console, Holdfast's web interface.
 type Session struct {
 	printer
 	storebackend.Backend
@@ -64,12 +65,12 @@ type Session struct {
 // Resolve finds the store's address, in the order that the help of --store gives. DATABASE_URL comes late, because it
 // is often a service's own database. The URL is empty if nothing names a store.
 func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
-	file, err := app.StoreIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
+	fromFile, err := app.StoreIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
 	if err != nil && f.URL == "" { // falling back on the next source might open a different store
 		return app.StoreConfig{}, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
 	}
 	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
-	url := r.FlagOrEnv(cmp.Or(f.URL, file.URL), ownVariable)
+	url := r.FlagOrEnv(cmp.Or(f.URL, fromFile.URL), ownVariable)
 	if _, err := os.Stat(app.LocalFile); url == "" && err == nil {
 		url = app.LocalStore
 	}
@@ -84,7 +85,7 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	if _, err := os.Stat(watchFile); url == "" && f.OnlyStates && err == nil {
 		url = app.WatchStore
 	}
-	return app.StoreConfig{URL: url, Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil
+	return app.StoreConfig{URL: url, Schema: cmp.Or(f.Schema, fromFile.Schema), Prefix: cmp.Or(f.Prefix, fromFile.Prefix), Existing: true}, nil
 }
 
 // IsSQLite reports whether url names a SQLite file.

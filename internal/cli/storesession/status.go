@@ -20,9 +20,9 @@ type StatusLine struct {
 }
 
 // StatusLine returns the snapshot with these warnings.
-func (s *Session) StatusLine(troubles []string) StatusLine {
-	line := StatusLine{LineType: LineType{"status"}, Status: s.Snapshot.Status, Partial: !s.Snapshot.Whole, Warnings: troubles}
-	if s.Snapshot.Whole {
+func (s *Session) StatusLine(warnings []string) StatusLine {
+	line := StatusLine{LineType: LineType{"status"}, Status: s.Snapshot.Status, Partial: !s.Snapshot.Whole, Warnings: warnings}
+	if s.Snapshot.Whole { // the user's role covers all queues. Books are the store's counters
 		line.Balanced = new(s.Snapshot.Books.Balanced())
 	}
 	return line
@@ -35,7 +35,7 @@ func (s *Session) CountersText() string {
 	}
 	counters := s.Snapshot.Books
 	parts := StateCounts(counters.States)
-	parts = AppendCount(parts, "unread", counters.Unread)
+	parts = AppendCount(parts, "unread", counters.Unread) // stored, but not grouped and indexed yet
 	parts = AppendCount(parts, "removed", counters.Removed)
 	verdict := "The counters add up."
 	if !counters.Balanced() {
@@ -47,8 +47,8 @@ func (s *Session) CountersText() string {
 // Problems returns the reasons why the store may be incomplete or will lose something, such as that no holdfast serve
 // runs.
 func (s *Session) Problems() (all []string) {
-	for _, trouble := range s.Snapshot.Troubles {
-		all = append(all, render.Printable(trouble))
+	for _, problem := range s.Snapshot.Troubles {
+		all = append(all, render.Printable(problem))
 	}
 	return all
 }
@@ -59,8 +59,8 @@ func (s *Session) WarnIfIncomplete() {
 	if n := s.Snapshot.Books.Unread; n > 0 {
 		s.Warnf("this leaves out %s that the store has not read yet", textfmt.Amount(n, "new message"))
 	}
-	for _, trouble := range s.Problems() {
-		s.Warnf("%s", trouble)
+	for _, problem := range s.Problems() {
+		s.Warnf("%s", problem)
 	}
 	s.WarnOfLeftOut()
 }

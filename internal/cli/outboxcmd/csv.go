@@ -53,7 +53,8 @@ func writeAsidesCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store, f stor
 
 func writeReasonsCSV(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 	groups, err := s.AsideReasons(ctx)
-	return r.WriteCSV(0, func(w *csvlist.Writer) error {
+	const noLimit = 0
+	return r.WriteCSV(noLimit, func(w *csvlist.Writer) error {
 		w.Header("consumer", "reason", "type", "messages", "oldest", "newest")
 		for i := 0; err == nil && i < len(groups); i++ {
 			g := &groups[i]

@@ -101,7 +101,7 @@ func (f *deprecatedRelayFlags) add(cmd *cobra.Command) {
 // if --scan or --warn-after was given, or else one that does nothing.
 //
 //nolint:staticcheck // deprecated flags set deprecated fields
-func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Context), error) {
+func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (runReaper func(context.Context), err error) {
 	if f.leaveAll {
 		c.Default.Unknown = outbox.LeaveUnknown
 	}

@@ -105,7 +105,8 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 		return err
 	}
 	defer failureStore.Close()
-	retention := inbox.Retention{Keep: f.keep, OldestParked: failures.New(failureStore).OldestParked(b, f.queues...)}
+	findOldestParked := failures.New(failureStore).OldestParked(b, f.queues...)
+	retention := inbox.Retention{Keep: f.keep, OldestParked: findOldestParked}
 	removedCount, err := f.pruneEach(ctx, s, retention)
 	summary := "removed " + textfmt.Count(removedCount, "record")
 	if err != nil {

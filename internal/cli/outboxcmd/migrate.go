@@ -71,7 +71,9 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 		return f.dropTables(ctx, r, s)
 	}
 	var oldServer schema.OldServer
-	pending, err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { oldServer = old }), s)
+	// The MySQL store reports an unsupported server version through a callback in the context.
+	ctx = schema.ReportOldServer(ctx, func(old schema.OldServer) { oldServer = old })
+	pending, err := f.migrateAndCheck(ctx, s)
 	// On an old MariaDB, the procedure with which other languages add rows fails, but relays and Go services work. So a
 	// server that lacks a feature (Fails) is by itself an error only with --check.
 	if oldServer.Fails && f.check {

@@ -49,10 +49,11 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 // destination, because an unset shell variable would otherwise select every type.
 func checkRepublishFilter(f store.Filter, typeGiven bool) error {
 	hasDestination := f.Destination != "" || f.NoDestination // the latter means the default exchange
+	lacksSelection := f.Type == "" && !hasDestination
 	switch {
 	case typeGiven && f.Type == "":
 		return cmdutil.Usagef("--type is empty. To select rows without a type, give --destination in place of it")
-	case f.Type == "" && !hasDestination, f.Since <= 0, f.Limit < 1:
+	case lacksSelection, f.Since <= 0, f.Limit < 1:
 		return cmdutil.Usagef("which rows? Give the event's --type or its --destination, and --since for how far to go back; --limit must be a number of rows")
 	}
 	return nil

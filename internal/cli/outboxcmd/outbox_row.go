@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,9 +83,9 @@ func optionalTime(t time.Time) *time.Time {
 // of Row.Keys.
 func confirmedKeys(row store.Row) []string {
 	var keys []string
-	for mask := row.Confirmed; mask != 0; mask &= mask - 1 { // each round clears the lowest set bit
-		if i := bits.TrailingZeros32(mask); i < len(row.Keys) {
-			keys = append(keys, row.Keys[i])
+	for i, key := range row.Keys {
+		if row.Confirmed&(1<<i) != 0 {
+			keys = append(keys, key)
 		}
 	}
 	return keys
@@ -158,7 +157,8 @@ func printRowDetails(r *cmdutil.Runtime, row store.Row) error {
 			fmt.Fprintf(out.W, "    %s: %s\n", render.Printable(name), render.Printable(row.Headers[name]))
 		}
 	}
-	out.Field("payload", strings.TrimSuffix(strconv.Itoa(len(row.Payload))+" bytes, "+row.ContentType, ", "))
+	sizeAndType := strconv.Itoa(len(row.Payload)) + " bytes, " + row.ContentType
+	out.Field("payload", strings.TrimSuffix(sizeAndType, ", ")) // the type may be empty
 	fmt.Fprint(out.W, render.PrintableBody(row.Payload, "    "))
 	return nil
 }

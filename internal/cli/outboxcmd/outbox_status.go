@@ -136,8 +136,9 @@ func printStatus(r *cmdutil.Runtime, status store.Status) error {
 	printRelays(r, status)
 	for _, b := range status.Blockers { // open transactions that delay the publication of rows
 		if b.PID == 0 { // a prepared transaction has no process, and Application is its name
+			escapedForSQL := strings.ReplaceAll(render.Printable(b.Application), "'", "''")
 			fmt.Fprintf(r.Stdout, "rows wait for a transaction that %s prepared %s ago: COMMIT PREPARED or ROLLBACK PREPARED '%s'\n",
-				render.Printable(render.OrDash(b.User)), textfmt.Age(b.Age), strings.ReplaceAll(render.Printable(b.Application), "'", "''"))
+				render.Printable(render.OrDash(b.User)), textfmt.Age(b.Age), escapedForSQL)
 			continue
 		}
 		fmt.Fprintf(r.Stdout, "rows wait for pid %d (%s, %s), %s for %s: %s\n", b.PID, render.Printable(render.OrDash(b.User)), render.Printable(render.OrDash(b.Application)),

@@ -160,8 +160,11 @@ func waitIdle(ctx context.Context, relay *outbox.Relay, idleFor time.Duration) {
 			return
 		case <-ticks.C:
 		}
-		switch status := relay.Status(); {
-		case status.Books.Claimed != rowsClaimed, status.State.Symptom() != "": // it has taken rows, or cannot work
+		status := relay.Status()
+		hasTakenRows := status.Books.Claimed != rowsClaimed
+		hasProblem := status.State.Symptom() != ""
+		switch {
+		case hasTakenRows, hasProblem:
 			rowsClaimed = status.Books.Claimed
 			idleSince = time.Time{}
 		case status.State != outbox.RelayIdle: // it may only be making an empty claim, so leave the clock as it is

@@ -38,7 +38,8 @@ func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
 		Destination: d.Destination, State: string(d.State), Since: optionalTime(d.Since), Waiting: d.Waiting.Rows,
 		Error: errorText(d.Err),
 	}
-	if store.Class(d.Waiting.State).OfSome() {
+	refusesSomeRows := store.Class(d.Waiting.State).OfSome()
+	if refusesSomeRows {
 		h.State = d.Waiting.State
 		h.Since = optionalTime(d.Waiting.Since)
 	}
@@ -46,8 +47,9 @@ func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
 }
 
 func newRelayHealth(s outbox.RelayStatus) relayHealth {
+	problem := s.State.Symptom() // empty if there is none
 	h := relayHealth{
-		Ready: s.State.Symptom().Ready(), State: s.State, Error: errorText(s.Err),
+		Ready: problem.Ready(), State: s.State, Error: errorText(s.Err),
 		Name: s.Name, Lanes: s.Lanes, Relays: s.Relays, Books: s.Books,
 	}
 	for _, d := range s.Destinations {

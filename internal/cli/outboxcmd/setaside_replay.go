@@ -112,7 +112,8 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 			},
 			Failed: func(rowID string, err error) {
 				progress.Clear()
-				r.Warnf("%s stays: %s", rowID, cmdutil.WordRefusals(err.Error()))
+				withFlagAdvice := cmdutil.WordRefusals(err.Error())
+				r.Warnf("%s stays: %s", rowID, withFlagAdvice)
 			},
 		})
 		progress.Clear()
@@ -128,9 +129,9 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 
 // newChecker returns the checker that tests the target queues and each message for risks, such as a full queue.
 func (f *asideReplayFlags) newChecker(r *cmdutil.Runtime, b app.Broker) (*moves.Checker, error) {
-	// Ours says that the target queue's service uses Holdfast. The service that set a message aside does, but one behind
-	// --to-queue may not.
-	config := moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != "", DryRun: f.dryRun}
+	redirected := f.toQueue != ""
+	targetUsesHoldfast := !redirected // the service that set a message aside does, but one behind --to-queue may not
+	config := moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: targetUsesHoldfast}, Redirected: redirected, DryRun: f.dryRun}
 	return r.NewCopyChecker(b, &f.management, config, f.acceptRisks)
 }
 

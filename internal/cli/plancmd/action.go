@@ -69,10 +69,12 @@ func Run(ctx context.Context, session *storesession.Session, a Action) (err erro
 	if err != nil {
 		return err
 	}
-	started, restErr := v.startWithRest(ctx, &a)
+	started, err := v.startWithRest(ctx, &a)
 	if !started { // a message can be in only one open plan, so this one would block the next attempt
-		return errors.Join(restErr, session.Plans.Cancel(context.WithoutCancel(ctx), v.Plan.ID, session.AuditAction("it was not started")))
+		cancelErr := session.Plans.Cancel(context.WithoutCancel(ctx), v.Plan.ID, session.AuditAction("it was not started"))
+		return errors.Join(err, cancelErr)
 	}
+	restErr := err // the plan runs, so the error concerns the messages that a.Rest sends from the broker
 	err = v.afterStart(ctx, a.Wait)
 	if err == nil && leavesOutMatches(&v.Plan) {
 		err = cmdutil.Incomplete("some messages that match were left out: " + v.subcommand("show"))
@@ -110,6 +112,7 @@ func checkAction(session *storesession.Session, a *Action) error {
 	if _, err := a.Filter.States(); err != nil { // the filter is invalid
 		return err
 	}
+	serveRuns := session.Snapshot.Served
 	isUnconfirmed := !session.Yes && !session.StdinTerminal
 	switch {
 	case a.DryRun:
@@ -118,7 +121,7 @@ func checkAction(session *storesession.Session, a *Action) error {
 		return cmdutil.Usagef("nothing was done: the failure store needs a reason for its audit log, so give --why")
 	case a.Kind == failures.Discard && !exportsFirst && isUnconfirmed:
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
-	case !session.Snapshot.Served && a.Kind != failures.Discard:
+	case !serveRuns && a.Kind != failures.Discard: // a discard sends nothing, so it needs no serve
 		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the messages of the failure store")
 	}
 	return nil

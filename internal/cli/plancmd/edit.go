@@ -22,7 +22,8 @@ func (c *planCommands) edit() *cobra.Command {
 			return err
 		}
 		if v.Plan.Total == 0 {
-			return cmp.Or(v.show(ctx), cmdutil.Incomplete("nothing was planned. To try other changes: "+v.subcommand("edit", "--set", "FIELD=VALUE")))
+			showErr := v.show(ctx)
+			return cmp.Or(showErr, cmdutil.Incomplete("nothing was planned. To try other changes: "+v.subcommand("edit", "--set", "FIELD=VALUE")))
 		}
 		if err := v.awaitTargetCheck(ctx); err != nil {
 			return err

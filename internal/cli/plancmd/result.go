@@ -19,12 +19,13 @@ import (
 // a store. It is nil if all have succeeded.
 func (v *View) resultError(ctx context.Context) error {
 	plan := &v.Plan
-	// ends counts the replayed messages by outcome, and plan.Fates by their state in the store. The outcome is unknown
-	// if the consumer has not reported one, or still retries the message.
-	outcomes := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
-	if plan.Quiet { // those without a report were consumed and have not failed since, so they count as successes
-		outcomes[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
+	// A message's outcome is unknown if its consumer still retries it, or has not reported: not yet, or not for a long
+	// time (NoNews). Fates counts the plan's messages by their state in the store.
+	unknown := plan.Awaited() + plan.Fates[failures.NoNews]
+	if plan.Quiet { // the messages without a report were consumed and have not failed since, so they count as successes
+		unknown = plan.Fates[failures.Retrying]
 	}
+	outcomes := map[triage.End]int{triage.EndUnknown: int(unknown)}
 	failedWithNewError, err := v.countNewErrors(ctx)
 	if err != nil {
 		return err

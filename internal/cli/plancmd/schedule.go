@@ -37,7 +37,8 @@ func schedulePhrase(s storebackend.Schedule) (text string) {
 		text = " after the next release"
 	}
 	if s.KeepTrying {
-		text += fmt.Sprintf(", and keep trying for %s, also with later failures that match", textfmt.Age(cmp.Or(s.For, 24*time.Hour)))
+		const defaultFor = 24 * time.Hour // as the help of --for says
+		text += fmt.Sprintf(", and keep trying for %s, also with later failures that match", textfmt.Age(cmp.Or(s.For, defaultFor)))
 	}
 	return text
 }

@@ -36,7 +36,8 @@ func (v *View) showShortPreview(details *storebackend.PlanDetails) error {
 	severalTargets := len(plan.Targets) > 1
 	willAsk := v.StdinTerminal && !v.Yes
 	if severalTargets || !willAsk { // otherwise the question names the target queue
-		v.printTargets(&out, severalTargets)
+		withCounts := severalTargets
+		v.printTargets(&out, withCounts)
 	}
 	printPlanExclusions(v.Session, &out, &plan.Preview)
 	printHeldLeftOut(v.Session, &out, &plan.Held)
@@ -70,10 +71,12 @@ func printGroups(session *storesession.Session, counts map[string]int64, titles 
 	for _, id := range textfmt.LargestFirst(counts) {
 		blocks = append(blocks, groupblock.Block{ID: id, Count: counts[id], Headline: cmp.Or(titles[id], "(no error)")})
 	}
-	if err := groupblock.PrintShort(&session.Printer, session.Stdout, blocks); err != nil || len(blocks) == 0 {
+	if err := groupblock.PrintShort(&session.Printer, session.Stdout, blocks); err != nil {
 		return err
 	}
-	session.Printf("")
+	if len(blocks) > 0 {
+		session.Printf("")
+	}
 	return nil
 }
 
@@ -81,7 +84,11 @@ func printGroups(session *storesession.Session, counts map[string]int64, titles 
 // a group, as by a word in the body, the list of groups does not show what it has found.
 func needsExamples(f failures.Filter) bool {
 	root, err := filter.Parse(string(f), time.Now())
-	return err != nil || !root.Only("queue", "place", "broker", "team", "group", "reason", "upto")
+	if err != nil {
+		return true
+	}
+	usesOnlyCoarseFields := root.Only("queue", "place", "broker", "team", "group", "reason", "upto")
+	return !usesOnlyCoarseFields
 }
 
 // printFirstBody prints the body of the first message that a replay will send. The store has masked it by its own

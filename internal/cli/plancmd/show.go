@@ -124,10 +124,11 @@ func (v *View) printTargets(out *render.Details, withCounts bool) {
 		if withCounts {
 			text += " (" + textfmt.Number(t.Count) + ")"
 		}
-		// Seen is serve's last poll of the queue. Consumers is -1 if the broker does not say.
-		hasCurrentPoll := v.Plan.Sighted(t, &v.Snapshot.Status) && t.Seen.Trouble == ""
-		if hasCurrentPoll && t.Seen.Consumers >= 0 {
-			text += fmt.Sprintf(": %s, a backlog of %d", textfmt.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
+		poll := t.Seen // serve's last poll of the queue. Consumers is -1 if the broker does not say
+		isCurrent := v.Plan.Sighted(t, &v.Snapshot.Status)
+		hasSucceeded := poll.Trouble == ""
+		if isCurrent && hasSucceeded && poll.Consumers >= 0 {
+			text += fmt.Sprintf(": %s, a backlog of %d", textfmt.Count(poll.Consumers, "consumer"), poll.Ready)
 		}
 		out.Field("to", text)
 	}

@@ -100,8 +100,9 @@ func (v *View) awaitReleaseCheck(ctx context.Context) error {
 func (v *View) inProgress() bool {
 	plan := &v.Plan
 	if v.waitsForNextTry() {
-		hasFailuresToRetry := plan.Failed() > plan.GaveUp
-		return plan.ToGo()+plan.Awaited() > 0 || hasFailuresToRetry
+		hasUnsentOrUnreported := plan.ToGo()+plan.Awaited() > 0
+		hasFailuresToRetry := plan.Failed() > plan.GaveUp // the plan leaves those that it gave up on to a person
+		return hasUnsentOrUnreported || hasFailuresToRetry
 	}
 	// All is sent, and consumers may still report. Quiet ends that wait: the messages without a report were consumed,
 	// and have not failed again.

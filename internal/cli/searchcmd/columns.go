@@ -50,7 +50,8 @@ func listWithColumns(ctx context.Context, session *storesession.Session, message
 	if session.StdoutTerminal && !session.JSON() && len(messages) > 1 {
 		printConstantColumns(session, &t)
 	}
-	session.PrintRows(t, append(heads, "ID", "QUEUE")...)
+	shrinkable := slices.Concat(heads, []string{"ID", "QUEUE"})
+	session.PrintRows(t, shrinkable...)
 	return nil
 }
 

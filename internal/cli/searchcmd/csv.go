@@ -32,7 +32,8 @@ func WriteGroupsCSV(ctx context.Context, session *storesession.Session, f failur
 		return err
 	}
 	// Programs rely on these columns to count only what the store has, so messages on the broker get just a warning.
-	if n := onBroker.Failed(failures.Count{}); n.Failed > 0 {
+	noneStored := failures.Count{} // Failed adds its argument to the messages on the broker
+	if n := onBroker.Failed(noneStored); n.Failed > 0 {
 		defer session.Warnf("this leaves out %s that the store does not have: the other outputs include them", n.FailedMessages())
 	}
 	defer session.WarnIfIncomplete()

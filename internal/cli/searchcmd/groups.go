@@ -74,18 +74,20 @@ func (o overview) show(ctx context.Context, limit int) error {
 	// The warnings come after the list.
 	defer o.warnOfQueueIncidents()
 	defer o.WarnIfIncomplete()
-	if o.JSON() || list.Total > 0 || list.Failed > 0 { // in the default case below, listMessages gives this warning
+	hasGroups := list.Total > 0
+	hasMessages := list.Failed > 0
+	if o.JSON() || hasGroups || hasMessages { // in the default case below, listMessages gives this warning
 		defer storesession.WarnUnchecked(o.Runtime, list.Stored.Unchecked)
 	}
 	switch {
 	case o.JSON():
 		o.emitGroups(list)
 		return nil
-	case list.Total > 0:
+	case hasGroups:
 		o.PrintTitle(o.headline(list))
 		o.printGroups(ctx, list)
 		o.printQueues(list)
-	case list.Failed > 0: // some are in no group, such as dead letters that were only counted on the broker
+	case hasMessages: // they are in no group, such as dead letters that were only counted on the broker
 		o.PrintTitle(o.totalText(list) + ".")
 	default:
 		// listMessages explains why nothing matches. It also prints the notes about Kafka topics, so drop them here.

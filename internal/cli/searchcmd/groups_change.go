@@ -96,12 +96,14 @@ func newGroupSplit(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 		Args:    storesession.ExactArgs(2),
 		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
 			// A title has # for each part of the error that differs between messages. A number picks one of them.
-			blank, err := strconv.Atoi(args[1])
-			how := "by " + args[1]
-			if err == nil {
-				how = fmt.Sprint("at # number ", blank)
-				err = session.Groups.Split(ctx, args[0], blank, session.AuditAction(why))
+			placeholder, err := strconv.Atoi(args[1])
+			isNumber := err == nil
+			var how string
+			if isNumber {
+				how = fmt.Sprint("at # number ", placeholder)
+				err = session.Groups.Split(ctx, args[0], placeholder, session.AuditAction(why))
 			} else {
+				how = "by " + args[1]
 				err = session.Groups.SplitBy(ctx, args[0], args[1], session.AuditAction(why))
 			}
 			if err != nil {

@@ -86,7 +86,8 @@ func (o overview) printGroups(ctx context.Context, list FailedGroups) {
 		if i < render.MaxGroups { // finding a lead reads messages, and --limit may ask for hundreds of groups
 			lead = FindLead(ctx, o.Session, o.filter, &g)
 		}
-		title := fingerprint.ShortTitle(groupblock.WithQueues(g.Headline, g.Queues))
+		headline := groupblock.WithQueues(g.Headline, g.Queues) // fills in the # of "rejected, from #"
+		title := fingerprint.ShortTitle(headline)
 		o.Printf("")
 		firstLine := fmt.Sprintf("%9s  %s%s", list.CountText(listed), groupBadges(g), title)
 		o.Printf("%s", render.Truncate(render.Printable(firstLine), o.TextWidth()))

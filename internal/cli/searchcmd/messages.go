@@ -98,7 +98,8 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 
 	onBroker := searchHeldAndRetrying(ctx, session, f, page.Paging)
 	onBroker.printMatches(session)
-	if err := listWithColumns(ctx, session, found.Items, f.Has("state"), columnNames); err != nil {
+	showStates := f.Has("state") // otherwise only failed messages match
+	if err := listWithColumns(ctx, session, found.Items, showStates, columnNames); err != nil {
 		return err
 	}
 
@@ -114,7 +115,8 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 		Returning: onBroker.matches,
 	})
 
-	hasNoMatch := total == failures.Count{} && found.Next == 0
+	isSurelyZero := total == failures.Count{} // a count can also be a lower bound
+	hasNoMatch := isSurelyZero && found.Next == 0
 	switch {
 	case session.JSON(): // the summary above says it all
 	case len(found.Items) == 0 && onBroker.hasMatches(): // the only matches are on the broker, and were printed above
@@ -138,8 +140,12 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 // part, although holdfast groups show opens the whole group.
 func reportJoinedGroups(ctx context.Context, session *storesession.Session, f failures.Filter) {
 	for _, id := range f.Values("group") {
-		g, err := session.Groups.Get(ctx, id)          // for a joined group, this is the one that it has joined
-		if err != nil || strings.HasPrefix(g.ID, id) { // ignore an error: the list is right without this note
+		g, err := session.Groups.Get(ctx, id) // for a joined group, this is the one that it has joined
+		if err != nil {
+			continue // the list is right without this note
+		}
+		isSameGroup := strings.HasPrefix(g.ID, id) // id may be abbreviated
+		if isSameGroup {
 			continue
 		}
 		whole := f.Without("group").And("group", g.ID)
@@ -157,7 +163,8 @@ func reportSearchLimits(session *storesession.Session, found failures.Found) {
 		session.Warnf("bodies that could not be decoded when they were stored: %d. Once they can be, run holdfast store reread", found.UnreadableBodies)
 	}
 	if found.LongBodies {
-		session.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
+		const searchedKiB = failures.Searched >> 10
+		session.Warnf("some bodies are long, and only their first %d KiB are searched", searchedKiB)
 	}
 }
 
@@ -174,13 +181,15 @@ func suggestAfterList(session *storesession.Session, shown []failures.Summary, t
 	if slices.ContainsFunc(shown, isReplayable) {
 		hasOtherReason := func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }
 		allAreMalformed := !slices.ContainsFunc(shown, hasOtherReason)
-		suggestReplay(session, "replay all", withShownConsumerGroups(session, pinned, shown), allAreMalformed)
+		replayFilter := withShownConsumerGroups(session, pinned, shown) // on Kafka, a replay needs TOPIC/GROUP
+		suggestReplay(session, "replay all", replayFilter, allAreMalformed)
 	}
 }
 
 // explainEmpty says why a list is empty, and which wider filter finds something.
 func explainEmpty(ctx context.Context, session *storesession.Session, f failures.Filter, scope coverage.Scope) error {
-	answer := scope.Empty(coverage.Messages(f != ""))
+	isFiltered := f != ""
+	answer := scope.Empty(coverage.Messages(isFiltered)) // a sentence without its capital and its full stop
 	session.Printf("%s%s.", strings.ToUpper(answer[:1]), answer[1:])
 	// Only a user whose role covers the whole store can know that it is empty. Places are the queues that fill it.
 	if s := &session.Snapshot; s.Whole && len(s.Places) == 0 {

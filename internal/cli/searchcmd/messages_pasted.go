@@ -18,7 +18,8 @@ func resolvePastedError(ctx context.Context, session *storesession.Session, f fa
 	if err != nil || asText.Filter == "" {
 		return f, err
 	}
-	if !asText.Listed { // the comparison has matches too, or its search has run out of time
+	replacesFilter := asText.Listed
+	if !replacesFilter { // the comparison has matches too, or its search has run out of time
 		session.Warnf("this compares fields and headers. As the text of an error, it finds %s: %s", storesession.FormatCount(asText.Count, "message"), session.Command("messages", asText.Filter))
 		return f, nil
 	}

@@ -22,7 +22,8 @@ type brokerMatches struct {
 }
 
 func searchHeldAndRetrying(ctx context.Context, session *storesession.Session, f failures.Filter, page failures.Paging) brokerMatches {
-	if page.From != 0 || !returning.Wanted(f) {
+	isFirstPage := page.From == 0
+	if !isFirstPage || !returning.Wanted(f) { // Wanted: f asks for particular messages
 		return brokerMatches{}
 	}
 	found := session.SearchReturning(ctx, f)

@@ -22,8 +22,9 @@ func missedTopicNotes(session *storesession.Session, f failures.Filter) (notes [
 	if err != nil { // the search reports it
 		return nil
 	}
-	for _, b := range session.Snapshot.Backlogs {
-		if note := root.ListDoubt(b.Queue); note != "" && !slices.Contains(notes, note) {
+	for _, b := range session.Snapshot.Backlogs { // the stored messages, counted by queue
+		note := root.ListDoubt(b.Queue) // empty unless the filter may have missed this queue
+		if note != "" && !slices.Contains(notes, note) {
 			notes = append(notes, note)
 		}
 	}
@@ -50,7 +51,8 @@ func withShownConsumerGroups(session *storesession.Session, f failures.Filter, s
 		queues = append(queues, m.Queue)
 	}
 	// Add no queues unless a shown message has matched by its topic. On RabbitMQ, a slash is just a part of a name.
-	if filter.NameGroups(string(f), queues) == string(f) {
+	hasMatchedByTopic := filter.NameGroups(string(f), queues) != string(f)
+	if !hasMatchedByTopic {
 		return f
 	}
 	for _, b := range session.Snapshot.Backlogs {

@@ -137,11 +137,12 @@ type Message struct {
 // OpenUnedited opens the message with this number. If that is an edited copy which has failed, it opens the original
 // instead, because a replay starts from there.
 func OpenUnedited(ctx context.Context, ms Messages, number int64) (Message, error) {
-	m, err := ms.Open(ctx, number, 0)
+	const wholeBody = 0
+	m, err := ms.Open(ctx, number, wholeBody)
 	if err != nil || m.Original == 0 {
 		return m, err
 	}
-	return ms.Open(ctx, m.Original, 0)
+	return ms.Open(ctx, m.Original, wholeBody)
 }
 
 // Exported counts the lines that an export has written. Masked is how many of them lack hidden values.

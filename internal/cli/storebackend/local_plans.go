@@ -23,8 +23,10 @@ func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot)
 	details = PlanDetails{Warnings: p.Warnings(&s.Status), Titles: map[string]string{}}
 	for id := range p.Groups {
 		g, err := localGroups{ps.store.Groups, ps.store}.Get(ctx, id)
-		title := g.Label()
-		if err != nil { // the store lacks the group: its messages are all held on the broker, or retention has removed it
+		var title string
+		if err == nil {
+			title = g.Label()
+		} else { // the store lacks the group: its messages are all held on the broker, or retention has removed it
 			title = p.Held.Titles[id]
 		}
 		details.Titles[id] = fingerprint.ShortTitle(title)

@@ -49,8 +49,8 @@ func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (
 			}
 			seen[g.ID] = true
 		}
-		isLastPage := page.Next <= from || page.Next >= limit
-		if err != nil || isLastPage {
+		hasNextPage := page.Next > from
+		if err != nil || !hasNextPage || page.Next >= limit {
 			return list, err
 		}
 		from = page.Next

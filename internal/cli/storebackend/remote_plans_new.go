@@ -25,7 +25,8 @@ import (
 
 func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error) {
 	var made remoteAction
-	if err := ps.postRequest(ctx, r, by.Why, "plans", "plan", &made); err != nil {
+	const route, editAction = "plans", "plan"
+	if err := ps.postRequest(ctx, r, by.Why, route, editAction, &made); err != nil {
 		return failures.Plan{}, err
 	}
 	p, err := ps.Get(ctx, made.Plan)
@@ -36,7 +37,8 @@ func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.A
 }
 
 func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (result failures.DryRun, err error) {
-	err = ps.postRequest(ctx, r, "", "plans/dry-run", "dry-run", &result)
+	const noReason, route, editAction = "", "plans/dry-run", "dry-run"
+	err = ps.postRequest(ctx, r, noReason, route, editAction, &result)
 	if errors.Is(err, failures.ErrNotFound) {
 		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
 	}
@@ -87,7 +89,7 @@ func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r fai
 
 // addEdit adds the edit of one message to form, and returns the route of that message. It sends only what differs from
 // the message as the console shows it, so that the console keeps the values that it has hidden.
-func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (string, error) {
+func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (route string, err error) {
 	numberText := cmp.Or(r.Filter.Values("number")...) // the filter of an edit names its one message
 	number, err := strconv.ParseInt(numberText, 10, 64)
 	if err != nil {
@@ -109,7 +111,8 @@ func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.R
 		}
 		form.Set("body", string(text))
 	}
-	return fmt.Sprint("messages/", number, "/"), addHeaderChanges(form, original, r.Edit.Headers)
+	err = addHeaderChanges(form, original, r.Edit.Headers)
+	return fmt.Sprint("messages/", number, "/"), err
 }
 
 // addHeaderChanges adds the parameters "remove" and "set", which turn the headers of original into headers. The console

@@ -87,7 +87,8 @@ func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err e
 	err = s.api.Get(ctx, "queues", nil, &page)
 	for _, q := range page.Queues {
 		if q.Status != nil {
-			all = append(all, withFailedCount(withUnknownWaitsIfOld(*q.Status), q.Failed, q.Waiting))
+			status := withUnknownWaitsIfOld(*q.Status)
+			all = append(all, withFailedCount(status, q.Failed, q.Waiting))
 		}
 	}
 	return all, err

@@ -164,7 +164,8 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, store *failures.Sto
 			}
 		}
 	}
-	if result.Waiting != (failures.Count{}) {
+	noneIsLeft := result.Waiting == failures.Count{} // exactly 0, and not just a lower bound
+	if !noneIsLeft {
 		return errors.Join(err, cmdutil.Incomplete(result.advice()))
 	}
 	return err

@@ -23,7 +23,8 @@ func (s *Session) ListEvents(events []failures.Event) {
 		t.AddRow(render.Timestamp(e.At), e.Actor, e.Action, subject, render.UnlessZero("", e.Count), e.Why)
 	}
 	// People read the audit log for the reasons, so do not cut this table to the terminal's width.
-	defer func(width int) { s.Width = width }(s.Width)
+	terminalWidth := s.Width
+	defer func() { s.Width = terminalWidth }()
 	s.Width = 0
 	s.PrintRows(t)
 }

@@ -48,7 +48,9 @@ func (p *printer) Command(verb string, f failures.Filter, flags ...string) strin
 // ReplayCommand returns a replay command for the user to paste.
 func (p *printer) ReplayCommand(f failures.Filter, flags ...string) string {
 	words := filter.Operands(f.Parts())
-	if len(words) > 0 && !filter.IsOperand(strings.TrimLeft(words[0], "-")) { // replay would take it for a queue's name
+	// The first operand of replay is a queue's name, unless it has the form of a filter. If it has not, use --filter.
+	looksLikeQueue := len(words) > 0 && !filter.IsOperand(strings.TrimLeft(words[0], "-"))
+	if looksLikeQueue {
 		return p.Command("replay", "", slices.Concat(cmdutil.FlagArgs("filter", words...), flags)...)
 	}
 	return p.Command("replay", f, flags...)
@@ -57,15 +59,15 @@ func (p *printer) ReplayCommand(f failures.Filter, flags ...string) string {
 // NoteObstacles prints what still stops or slows a queue, each with the command that helps. brokerName is the name of
 // the queue's broker in the configuration of holdfast serve. It is empty unless the commands must say which broker they
 // mean.
-func (p *printer) NoteObstacles(all []queuestate.Obstacle, brokerName string) {
-	for _, o := range all {
+func (p *printer) NoteObstacles(obstacles []queuestate.Obstacle, brokerName string) {
+	for _, o := range obstacles {
+		hasNoConnection := !p.HasBroker() && p.consoleURL == ""
 		switch {
 		case o.Verb == "": // no command helps
 			p.Notef("%s", o.Text)
 		case strings.HasPrefix(o.Verb, "queue "): // these commands go through the store, and --on picks the broker
 			p.Notef("%s: %s %s", o.Text, p.Command(o.Verb, "", cmdutil.FlagArgs("on", brokerName)...), o.Operands)
-		case brokerName != "", !p.HasBroker() && p.consoleURL == "":
-			// The suggested command needs one particular broker, or the user has neither a broker nor a console.
+		case brokerName != "", hasNoConnection: // the command needs one particular broker, or the user has named none
 			p.Notef("%s, with its broker in HOLDFAST_BROKER: holdfast %s %s", o.Text, o.Verb, o.Operands)
 		default:
 			p.Notef("%s: holdfast %s %s", o.Text, o.Verb, o.Operands)

@@ -66,7 +66,8 @@ func (s *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 	if err != nil {
 		return returning.Unsearched(err.Error())
 	}
-	if slices.ContainsFunc(s.Snapshot.Places, func(p failures.Place) bool { return p.Broker != brokerName && p.Drained }) {
+	feedsStoreFromOtherBroker := func(p failures.Place) bool { return p.Broker != brokerName && p.Drained }
+	if slices.ContainsFunc(s.Snapshot.Places, feedsStoreFromOtherBroker) {
 		found.NotSearched = append(found.NotSearched, "held and retrying messages on other brokers (run holdfast login)")
 	}
 	return found
@@ -123,14 +124,16 @@ func (s *Session) sourceNames(b app.Broker, brokerName string, listedQueues []qu
 		if i := slices.IndexFunc(listedQueues, func(q queues.FailureQueue) bool { return q.Name == p.Queue }); i >= 0 {
 			q = listedQueues[i]
 		}
-		sources := slices.Concat(q.Sources, []string{queues.ParkedSource(b, p.Queue)})
-		for _, backlog := range s.Snapshot.Backlogs {
+		sourceByName := queues.ParkedSource(b, p.Queue) // such as orders for orders.parked; may be empty
+		sources := slices.Concat(q.Sources, []string{sourceByName})
+		for _, backlog := range s.Snapshot.Backlogs { // the stored messages, counted by work queue and failure queue
 			if backlog.Broker == brokerName && backlog.Place == p.Queue {
 				sources = append(sources, backlog.Queue)
 			}
 		}
 		sources = slices.DeleteFunc(sources, func(name string) bool { return name == "" })
-		if len(sources) == 0 && q.Role != queues.RoleDead {
+		isDeadLetterQueue := q.Role == queues.RoleDead // as opposed to a queue in which Holdfast parks messages
+		if len(sources) == 0 && !isDeadLetterQueue {
 			complete = false
 		}
 		names = append(names, sources...)

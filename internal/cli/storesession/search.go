@@ -69,7 +69,7 @@ func (s *Session) ReportWithheld(m *storebackend.Message, onlyBody bool) {
 }
 
 // ShowSearch returns a context in which a long search draws its progress, and a function that removes the line.
-func (s *Session) ShowSearch(ctx context.Context) (context.Context, func()) {
+func (s *Session) ShowSearch(ctx context.Context) (searchCtx context.Context, clearProgress func()) {
 	line := s.NewProgress("", 0)
 	return failures.WithProgress(ctx, func(percent int) {
 		if percent < 100 {

@@ -69,9 +69,9 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	if err != nil && f.URL == "" { // falling back on the next source might open a different store
 		return app.StoreConfig{}, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
 	}
-	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
-	url := r.FlagOrEnv(cmp.Or(f.URL, fromFile.URL), ownVariable)
-	if _, err := os.Stat(app.LocalFile); url == "" && err == nil {
+	onlyHoldfastStore := cmdutil.StoreVariables[:1] // the variables are HOLDFAST_STORE and DATABASE_URL
+	url := r.FlagOrEnv(cmp.Or(f.URL, fromFile.URL), onlyHoldfastStore)
+	if url == "" && fileExists(app.LocalFile) {
 		url = app.LocalStore
 	}
 	if url == "" {
@@ -81,11 +81,19 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 		}
 		url = logins.Current
 	}
-	url = r.FlagOrEnv(url, cmdutil.StoreVariables)
-	if _, err := os.Stat(watchFile); url == "" && f.OnlyStates && err == nil {
+	url = r.FlagOrEnv(url, cmdutil.StoreVariables) // now with DATABASE_URL
+	if url == "" && f.OnlyStates && fileExists(watchFile) {
 		url = app.WatchStore
 	}
-	return app.StoreConfig{URL: url, Schema: cmp.Or(f.Schema, fromFile.Schema), Prefix: cmp.Or(f.Prefix, fromFile.Prefix), Existing: true}, nil
+	return app.StoreConfig{
+		URL: url, Schema: cmp.Or(f.Schema, fromFile.Schema), Prefix: cmp.Or(f.Prefix, fromFile.Prefix),
+		Existing: true, // refuse a missing SQLite file, instead of creating an empty one
+	}, nil
+}
+
+func fileExists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
 }
 
 // IsSQLite reports whether url names a SQLite file.

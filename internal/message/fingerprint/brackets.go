@@ -12,7 +12,7 @@ func bracketLength(text string) int {
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '"', '\'':
-			i += max(quoteLength(text, i)-1, 0)
+			i += max(quoteLength(text, i)-1, 0) // to the closing quote, if there is one
 		case '(', '[', '{':
 			depth++
 		case ')', ']', '}':
@@ -35,7 +35,7 @@ func quoteLength(text string, at int) int {
 	if head != "" && isWordByte(head[len(head)-1]) {
 		return 0
 	}
-	end := new(scanner).closingQuoteIndex(cut(text[at+1:], maxJoined), text[at])
+	end := new(scanner).closingQuoteIndex(cut(text[at+1:], maxSearchedBytes), text[at])
 	if end < 0 {
 		return 0
 	}
@@ -47,21 +47,21 @@ func quoteLength(text string, at int) int {
 // search goes on inside them.
 func rewriteBrackets(line string, rewrite func(head, brackets, tail string) string) string {
 	var out strings.Builder
-	searched := 0 // bytes that will be read again; without a limit, unclosed brackets would take quadratic time
-	for searched < maxListDepth*maxListBytes {
+	rereadBytes := 0 // without a limit, unclosed brackets would take quadratic time
+	for rereadBytes < maxListDepth*maxListBytes {
 		at := strings.IndexAny(line, "([{")
 		if at < 0 {
 			break
 		}
 		out.WriteString(line[:at])
 		end := at + bracketLength(line[at:])
-		text := rewrite(out.String(), line[at:end], cut(line[end:], maxTitle))
-		if text == "" {
-			searched += end - at
+		replacement := rewrite(out.String(), line[at:end], cut(line[end:], maxTitle))
+		if replacement == "" { // copy the opening bracket, and go on after it
+			rereadBytes += end - at
 			end = at + 1
-			text = line[at:end]
+			replacement = line[at:end]
 		}
-		out.WriteString(text)
+		out.WriteString(replacement)
 		line = line[end:]
 	}
 	return out.String() + line

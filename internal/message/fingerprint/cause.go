@@ -32,7 +32,7 @@ type cause struct {
 func (c cause) withoutData() cause {
 	unsorted := cmp.Or(c.unsorted, c.line)
 	switch line := withoutData(unsorted); {
-	case hasStatement(line): // the commas in SQL make no list, so it stays unsorted
+	case quotesSQL(line): // the commas in SQL make no list, so it stays unsorted
 		c.line = line
 	case line != unsorted:
 		c.line = withSets(line)
@@ -41,11 +41,11 @@ func (c cause) withoutData() cause {
 	return c
 }
 
-// readable prepares c for display. If the line quotes SQL, it undoes the sorting, which has taken the statement's
-// commas for a list.
-func (c cause) readable() cause {
-	if c.line != c.unsorted && hasStatement(c.unsorted) {
-		c.line = withoutRows(c.unsorted)
+// withSQLUnsorted prepares c for display. If the line quotes SQL, it undoes the sorting, which has taken the
+// statement's commas for a list.
+func (c cause) withSQLUnsorted() cause {
+	if c.line != c.unsorted && quotesSQL(c.unsorted) {
+		c.line = withoutSQLRows(c.unsorted)
 	}
 	return c
 }
@@ -59,7 +59,7 @@ func RaisedLine(text string) string { return basicLine(text) }
 
 // summary returns c in one line that has the form of a title, but with its values.
 func (c cause) summary(maxBytesPerError int) string {
-	return cut(c.line, maxBytesPerError) + labelled(outerMark, cut(c.outer, maxBytesPerError)) + labelled(placeMark, c.place)
+	return cut(c.line, maxBytesPerError) + prefixedIfAny(outerMark, cut(c.outer, maxBytesPerError)) + prefixedIfAny(placeMark, c.place)
 }
 
 // rules holds the steps of finding a cause that differ between versions of the rules (see versions.go). In both, text
@@ -69,8 +69,8 @@ type rules struct {
 	readTrace func(text, line string) cause // for a longer one
 }
 
-// currentRules find the cause from [thirdRules] on.
-var currentRules = rules{readLine: readLine, readTrace: readTrace}
+// latestRules find the cause from [thirdRules] on.
+var latestRules = rules{readLine: readLine, readTrace: readTrace}
 
 const assignedCauseMark = "  cause: "
 
@@ -78,12 +78,12 @@ const assignedCauseMark = "  cause: "
 // if the cause was assigned to the error, and not passed to its constructor. Otherwise Node prints "[cause]: ".
 var assignedCause = regexp.MustCompile(`((?:\n|\\n)  +)cause: ([\w.]*(?:rror|xception)[\w \[\]]*: )`)
 
-// readCurrent finds the cause as [fourthRules] and later ones do: an [assignedCause] counts like any other.
-func readCurrent(text string) cause {
+// readCause finds the cause as [fourthRules] and later ones do: an [assignedCause] counts like any other.
+func readCause(text string) cause {
 	if strings.Contains(text, assignedCauseMark) {
 		text = assignedCause.ReplaceAllString(text, "${1}[cause]: $2")
 	}
-	return currentRules.read(text)
+	return latestRules.read(text)
 }
 
 // read finds the cause in an error text.
@@ -92,11 +92,11 @@ func (r rules) read(text string) cause {
 		text = cmp.Or(after(text, ": "), text)
 	}
 	line := pageTitle(basicLine(text), text)
-	if slices.Contains(killedPrefixes, line) {
+	if slices.Contains(killedProgramErrors, line) {
 		return cause{line: line}
 	}
 	if isOneLine(text) {
-		return r.readLine(withoutInput(line), text)
+		return r.readLine(withInputQuoted(line), text)
 	}
 	// A line between two truncation markers is a [cause.summary], which was put there when the text was shortened.
 	isSummary := strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker)
@@ -108,12 +108,12 @@ func (r rules) read(text string) cause {
 	return r.readTrace(plainTrace(text), line)
 }
 
-// withoutInput repairs two errors that print a piece of the input without clear bounds. It puts that piece in quotes,
-// so that the scanner masks it.
-func withoutInput(line string) string {
+// withInputQuoted repairs two errors that print a piece of the input without clear bounds. It puts that piece in
+// quotes, so that the scanner masks it.
+func withInputQuoted(line string) string {
 	// Java prints the value as the last part of a name: No enum constant com.shop.State.PAID
 	if name := after(line, "No enum constant "); name != "" && !strings.HasSuffix(name, `"`) {
-		value := afterLast(before(name, " "), ".") + labelled(" ", after(name, " "))
+		value := afterLast(before(name, " "), ".") + prefixedIfAny(" ", after(name, " "))
 		return strings.TrimSuffix(line, value) + `"` + value + `"`
 	}
 	// Node quotes a piece of the JSON without escaping it: Unexpected token 'x', "{"a": x}" is not valid JSON

@@ -36,7 +36,7 @@ func TestTitle_says_what_and_where(t *testing.T) {
 		if !Selects([]string{ByRules(firstRules, text).ID}, text) {
 			t.Errorf("%q: its former id does not select it", text)
 		}
-		if short := "a\n[…]\n" + currentRules.read(text).summary(512) + "\n[…]\nb"; !Of(text).Exact && Title(short) != want {
+		if short := "a\n[…]\n" + latestRules.read(text).summary(512) + "\n[…]\nb"; !Of(text).Exact && Title(short) != want {
 			t.Errorf("%q: shortened, it has the title %q", text, Title(short))
 		}
 	}

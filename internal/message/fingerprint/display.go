@@ -18,7 +18,8 @@ var qualifiedType = regexp.MustCompile(`(^|[:;\]] |\()(?:[\w#]+\.)+([A-Z][\w$]*(
 // ShortTitle returns the part of a title that people read first: the error's type without its package, and its message.
 func ShortTitle(title string) string {
 	line := before(before(title, placeMark), outerMark)
-	// The placeholder says that nothing explains the failure. That may be untrue, since the message's body may say why.
+	// A message without an error gets the text [Unexplained], "nothing says why it is here". That may be untrue, since
+	// the message's body may say why.
 	if rest, unexplained := strings.CutPrefix(line, Unexplained); unexplained {
 		return "no error was recognised" + rest
 	}
@@ -28,7 +29,7 @@ func ShortTitle(title string) string {
 // Place returns the rest of a title, for a second line: where the error happened, and what it caused. It may be empty.
 func Place(title string) string {
 	line, place, _ := strings.Cut(title, placeMark)
-	text := labelled("in ", place) + labelled(", causing ", ShortTitle(after(line, outerMark)))
+	text := prefixedIfAny("in ", place) + prefixedIfAny(", causing ", ShortTitle(after(line, outerMark)))
 	return strings.TrimPrefix(text, ", ")
 }
 
@@ -50,10 +51,10 @@ func Example(line string) string { return oneLine(ShortTitle(line), maxTitle) }
 // is masked there if it has an id in it. Such a group can have the dead letters of several queues, so queue may also be
 // a phrase such as "3 queues".
 func WithQueue(title, queue string) string {
-	rest, kind := cutMessageType(title)
+	rest, messageType := cutMessageType(title)
 	start, isMasked := strings.CutSuffix(rest, ", from #")
 	if !isMasked || !IsErrorless(title) {
 		return title
 	}
-	return start + ", from " + queue + labelled(typeMark, kind)
+	return start + ", from " + queue + prefixedIfAny(typeMark, messageType)
 }

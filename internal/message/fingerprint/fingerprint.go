@@ -59,17 +59,18 @@ func ID(text string) string { return groupOf(text, nil).ID }
 // anything else that was in the text, so escape it before a terminal sees it.
 func Title(text string) string { return groupOf(text, nil).Title }
 
-// groupOf applies the current rules. It collects the group's Values only if values is not nil.
+// groupOf applies the current rules. values is an empty slice to collect the group's Values in, or nil to skip that
+// work. If [Shorten] has appended the original error's title to text, that title counts instead of the computed one.
 func groupOf(text string, values []Value) Group {
 	text, recorded := cutRecordedTitles(text)
 	return groupBy(CurrentRules, text, values).withTitle(recorded.of(CurrentRules))
 }
 
-// group returns the group of c, with a title of at most maxBytes. s is a new scanner, set up for one version of the
-// rules.
+// group returns the group of c. Its title has at most maxBytes, and the form "LINE — causing OUTER — in PLACE", in
+// which the place is not masked. s is a new scanner, set up for one version of the rules.
 func (c cause) group(s scanner, maxBytes int) Group {
-	s.in = c.line + labelled(outerMark, c.outer)
-	return s.group(labelled(placeMark, c.place), maxBytes)
+	s.in = c.line + prefixedIfAny(outerMark, c.outer)
+	return s.group(prefixedIfAny(placeMark, c.place), maxBytes)
 }
 
 // group masks the values in the scanner's input, and appends suffix as it is. That is the title.
@@ -77,7 +78,7 @@ func (s *scanner) group(suffix string, maxBytes int) Group {
 	scanned := s.scan()
 	title := cmp.Or(cut(scanned, maxBytes-len(suffix)), "(an error without a text)")
 	isCutOff := func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' }
-	values := slices.DeleteFunc(s.values, isCutOff)
+	values := slices.DeleteFunc(s.values, isCutOff) // the cut may have removed the last #s
 	return Group{ID: hash(titleDomain + title + suffix), Title: title + suffix, Values: values}
 }
 

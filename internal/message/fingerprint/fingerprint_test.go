@@ -68,7 +68,7 @@ func FuzzTitle(f *testing.F) {
 
 // Joining them all would take time that grows with the square of their number.
 func TestLine_limits_joined_lines(t *testing.T) {
-	if got := Line(strings.Repeat("a:\n", 30_000)); len(got) > 2*maxJoined {
+	if got := Line(strings.Repeat("a:\n", 30_000)); len(got) > 2*maxSearchedBytes {
 		t.Errorf("the line has %d bytes", len(got))
 	}
 }

@@ -12,8 +12,8 @@ import (
 // fold_rank.go ranks the entries. This file keeps as many as fit, and prints one line for each gap, such as "... 12
 // library frames".
 
-// foldedFrames is part of the line for a gap of library frames. It shows that a text was folded before.
-const foldedFrames = " library frame"
+// foldedFramesMark is part of the line for a gap of library frames. It shows that a text was folded before.
+const foldedFramesMark = " library frame"
 
 // budget is the room for a trace, in bytes or in lines.
 type budget struct {
@@ -29,7 +29,7 @@ func (t *rankedTrace) fold(b budget) string {
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortStableFunc(order, func(i, j int) int { return cmp.Or(t.ranks[i]-t.ranks[j], t.depths[i]-t.depths[j]) })
+	slices.SortStableFunc(order, func(i, j int) int { return cmp.Or(t.ranks[i]-t.ranks[j], t.orderInRank[i]-t.orderInRank[j]) })
 	// At first the whole trace is one gap, between two sentinels that count as kept.
 	kept := map[int]string{-1: "", len(order): ""}
 	room := b.room - b.gapCost
@@ -66,6 +66,7 @@ func (t *rankedTrace) clipped(i, maxBytes int) string {
 	return cut(e.text, maxBytes*3/4) + " … " + lastBytes(e.text, maxBytes/4)
 }
 
+// print returns the kept texts, which are keyed by their entries' indexes, with a [gapLine] for each run of the others.
 func (t *rankedTrace) print(kept map[int]string) string {
 	var lines []string
 	gapStart := 0
@@ -109,14 +110,14 @@ func gapLine(gap []entry) string {
 	case 0:
 		return indent + "... more left out"
 	case 1:
-		return indent + "... 1" + foldedFrames
+		return indent + "... 1" + foldedFramesMark
 	}
-	return fmt.Sprintf("%s... %d%ss", indent, n, foldedFrames)
+	return fmt.Sprintf("%s... %d%ss", indent, n, foldedFramesMark)
 }
 
 // frameCount returns how many library frames e represents: 1, or the number in a [gapLine] from an earlier fold.
 func frameCount(e entry) int {
-	count, _ := strings.CutPrefix(before(withoutMargin(e.text), foldedFrames), "... ")
+	count, _ := strings.CutPrefix(before(withoutMargin(e.text), foldedFramesMark), "... ")
 	if count == "" || !isDigit(count[0]) {
 		return 1
 	}

@@ -9,27 +9,27 @@ import (
 
 // The ranks of a trace's entries, in the order in which they get room.
 const (
-	rankCause      = iota // the first line, and the innermost error
-	rankOwnFrame          // the frames that decide the group
-	rankHeading           // other errors of the chain, and the lines between them
-	rankDetail            // the next lines of a message, and properties such as a response's status
-	rankOuterFrame        // the application's other frames
-	rankRaiser            // the library's frame that has raised the error
-	rankText              // any other line
-	rankLibrary           // the library's frames next to the raiser
-	rankNever             // left out even if there is room
+	rankCause         = iota // the first line, and the innermost error
+	rankGroupingFrame        // the application's innermost frames, which the group's title names
+	rankHeading              // other errors of the chain, and the lines between them
+	rankDetail               // the next lines of a message, and properties such as a response's status
+	rankCallerFrame          // the application's other frames
+	rankRaisingFrame         // the library's frame that has raised the error
+	rankText                 // any other line
+	rankLibrary              // the library's frames next to the raising one
+	rankNever                // left out even if there is room
 )
 
 const (
 	maxDetailLines   = 4 // below each heading
-	maxLibraryFrames = 5 // in each stack, with the raiser
+	maxLibraryFrames = 5 // in each stack, including the raising frame
 )
 
 // rankedTrace is a trace with a rank for each entry. Its three slices are parallel.
 type rankedTrace struct {
-	entries []entry
-	ranks   []int
-	depths  []int // the order within a rank: the lowest gets room first
+	entries     []entry
+	ranks       []int
+	orderInRank []int // of entries with the same rank, the lowest gets room first
 }
 
 // rankTrace parses and ranks a trace. It returns nil for a text without frames.
@@ -41,8 +41,8 @@ func rankTrace(text string) *rankedTrace {
 	if !slices.ContainsFunc(entries, entry.isFrame) {
 		return nil
 	}
-	t := &rankedTrace{entries: entries, ranks: make([]int, len(entries)), depths: make([]int, len(entries))}
-	hasOwn := len(frames(entries).ofApplication()) > 0
+	t := &rankedTrace{entries: entries, ranks: make([]int, len(entries)), orderInRank: make([]int, len(entries))}
+	hasApplicationFrame := len(frames(entries).ofApplication()) > 0
 	for start := 0; start < len(entries); { // each run of text lines, or of frames
 		isText := entries[start].kind == textLine
 		end := start
@@ -52,13 +52,14 @@ func rankTrace(text string) *rankedTrace {
 		if isText {
 			t.rankLines(start, end)
 		} else {
-			t.rankStack(start, end, hasOwn)
+			t.rankStack(start, end, hasApplicationFrame)
 		}
 		start = end
 	}
 	t.ranks[0] = rankCause
+	// These can be two lines: in a chain of Python exceptions, the one that was raised last, and its cause.
 	t.rankAsCause(basicLine(text))
-	t.rankAsCause(Line(text)) // may be another line, as in a chain of Python exceptions
+	t.rankAsCause(Line(text))
 	return t
 }
 
@@ -73,46 +74,46 @@ func (t *rankedTrace) rankAsCause(line string) {
 }
 
 // rankStack ranks a run of frames, entries[start:end]. Of the libraries' frames, it considers only those between the
-// error and the application's innermost frame. hasOwn says whether the trace has any frame of the application.
-func (t *rankedTrace) rankStack(start, end int, hasOwn bool) {
+// error and the application's innermost frame. hasApplicationFrame is about the whole trace.
+func (t *rankedTrace) rankStack(start, end int, hasApplicationFrame bool) {
 	stack := frames(slices.Clone(t.entries[start:end]))
-	// stack has the innermost frame first, which Python prints last. index turns a depth in it into an index of entries.
-	index := func(depth int) int { return start + depth }
+	// stack has the innermost frame first, which Python prints last. A depth is an index in stack.
+	entryIndex := func(depth int) int { return start + depth }
 	if slices.ContainsFunc(stack, func(e entry) bool { return isPython(e.text) }) {
 		slices.Reverse(stack)
-		index = func(depth int) int { return end - 1 - depth }
+		entryIndex = func(depth int) int { return end - 1 - depth }
 	}
-	deciding := stack.ofApplication()
+	framesInTitle := stack.ofApplication()
 	seen := map[string]bool{} // the application's frames so far; a recursion repeats them
-	libraries := 0
+	libraryFramesSeen := 0
 	for depth, e := range stack {
 		rank := rankNever
 		switch {
 		case e.kind == applicationFrame && !seen[e.text]:
-			t.depths[index(depth)] = len(seen)
+			t.orderInRank[entryIndex(depth)] = len(seen)
 			seen[e.text] = true
-			rank = rankOuterFrame
-			if slices.Contains(deciding, e) {
-				rank = rankOwnFrame
+			rank = rankCallerFrame
+			if slices.Contains(framesInTitle, e) {
+				rank = rankGroupingFrame
 			}
 		case strings.Contains(e.text, "--- End of inner"): // .NET's line between two stacks
 			rank = rankHeading
 		case e.kind == libraryFrame && len(seen) == 0:
-			t.depths[index(depth)] = libraries
-			rank = libraryRank(libraries, hasOwn)
-			libraries++
+			t.orderInRank[entryIndex(depth)] = libraryFramesSeen
+			rank = libraryRank(libraryFramesSeen, hasApplicationFrame)
+			libraryFramesSeen++
 		}
-		t.ranks[index(depth)] = rank
+		t.ranks[entryIndex(depth)] = rank
 	}
 }
 
 // libraryRank ranks a library's frame by its distance from the error. If the trace has no frame of the application,
 // more are kept: the application may be installed as a package, and so look like a library.
-func libraryRank(depth int, hasOwn bool) int {
+func libraryRank(depth int, hasApplicationFrame bool) int {
 	switch {
 	case depth == 0:
-		return rankRaiser
-	case !hasOwn:
+		return rankRaisingFrame
+	case !hasApplicationFrame:
 		return rankText
 	case depth < maxLibraryFrames:
 		return rankLibrary
@@ -143,7 +144,7 @@ func (t *rankedTrace) rankLines(start, end int) {
 		default:
 			t.ranks[i] = rankText
 		}
-		t.depths[i] = min(i-heading, end-1-i) // the middle of a long text is the first to be left out
+		t.orderInRank[i] = min(i-heading, end-1-i) // the middle of a long text is the first to be left out
 	}
 }
 
@@ -164,37 +165,37 @@ var usefulProperties = wordSet("code status statusCode data body detail details 
 //	  data: { reason: 'no such postcode' }
 //	}
 func (t *rankedTrace) rankProperties(start, end int) {
-	top := margin(t.entries[start].text) // the indentation of the error's own properties
-	useful := -1                         // the index of the useful property within which the loop is, or -1
-	inRequest := false                   // within the client's request, which may hold credentials
+	topMargin := margin(t.entries[start].text) // the indentation of the error's own properties
+	usefulStart := -1                          // the index of the useful property within which the loop is, or -1
+	inRequest := false                         // within the client's request, which may hold credentials
 	for i := start; i < end; i++ {
 		text := t.entries[i].text
 		name := before(withoutMargin(text), ":")
-		if margin(text) <= top {
+		if margin(text) <= topMargin {
 			inRequest = hasAnyPrefix(name, "config", "options", "req")
 		}
-		if useful >= 0 && margin(text) <= margin(t.entries[useful].text) {
-			useful = -1
+		if usefulStart >= 0 && margin(text) <= margin(t.entries[usefulStart].text) {
+			usefulStart = -1
 		}
-		isNearTop := margin(text) <= top+2 // a property of the error, or one level below, such as response.data
+		isNearTop := margin(text) <= topMargin+2 // a property of the error, or one level below, such as response.data
 		isWorthKeeping := !inRequest && isNearTop && usefulProperties[name]
-		if useful < 0 && isWorthKeeping {
-			useful = i
+		if usefulStart < 0 && isWorthKeeping {
+			usefulStart = i
 		}
-		t.ranks[i] = propertyRank(text, top)
-		if useful >= 0 {
+		t.ranks[i] = propertyRank(text, topMargin)
+		if usefulStart >= 0 {
 			t.ranks[i] = min(t.ranks[i], rankDetail)
-			t.depths[i] = i - useful
+			t.orderInRank[i] = i - usefulStart
 		}
 	}
 	t.ranks[end-1] = min(t.ranks[end-1], rankHeading) // the last line, such as the closing brace
 }
 
-// propertyRank ranks a line among an error's properties, before [usefulProperties] are considered. top is the
+// propertyRank ranks a line among an error's properties, before [usefulProperties] are considered. topMargin is the
 // indentation of those that are not nested.
-func propertyRank(line string, top int) int {
+func propertyRank(line string, topMargin int) int {
 	switch {
-	case margin(line) > top:
+	case margin(line) > topMargin:
 		return rankNever
 	case isHeading(line):
 		return rankHeading

@@ -11,18 +11,18 @@ import (
 // groups with the ids of that version, so the results here must not change. The trace*.go files have the current
 // counterparts, which use several frames where these use one.
 
-// formerRules are those of release be28898d, [secondRules].
-var formerRules = rules{readLine: readFormerLine, readTrace: readFormerTrace}
+// secondVersionRules are those of release be28898d, [secondRules].
+var secondVersionRules = rules{readLine: readFormerLine, readTrace: readFormerTrace}
 
 func readFormerLine(line, text string) cause { return cause{line: withFirstField(line, text)} }
 
 // readFormerTrace finds the cause in a stack trace, and the application's innermost frame. line is the trace's
 // [basicLine].
 func readFormerTrace(text, line string) cause {
-	c, report := cause{line: line}, text // report is searched for a validator's findings
+	c, validatorText := cause{line: line}, text // a validator's findings are searched in validatorText
 	switch {
 	case isPython(text):
-		c, report = readFormerPython(text, line)
+		c, validatorText = readFormerPython(text, line)
 	case strings.Contains(text, "\ngoroutine "):
 		c.place = goPlace(text)
 	case isPHP(text):
@@ -32,12 +32,12 @@ func readFormerTrace(text, line string) cause {
 	default: // Java, .NET or Node
 		chain := splitChain(text)
 		c = cause{line: withoutThread(line), outer: outerError(chain, line)}
-		for _, part := range chain {
-			c.place = cmp.Or(atPlace(part), c.place)
+		for _, part := range chain { // outermost first, so the innermost exception with a place wins
+			c.place = cmp.Or(placeInAtFrames(part), c.place)
 		}
 	}
-	c.line = withFirstField(withoutInput(c.line), report)
-	switch {
+	c.line = withFirstField(withInputQuoted(c.line), validatorText)
+	switch { // the first two cases leave out the place, so that all callers share one group
 	case isSameForAllCallers(c.line):
 		return cause{line: c.line}
 	case isOutage(c.line) && c.outer != "":
@@ -48,13 +48,14 @@ func readFormerTrace(text, line string) cause {
 
 // traceback is one exception in a chain of Python exceptions.
 type traceback struct {
-	text, line    string // the whole traceback, and its line "Type: message"
-	place, source string // the function and the statement of the application's innermost frame
-	inApplication bool   // that frame has raised the exception, and not a library below it
+	text, line          string // the whole traceback, and its line "Type: message"
+	place, source       string // the function and the statement of the application's innermost frame
+	raisedByApplication bool   // that frame has raised the exception, and not a library below it
 }
 
-// atPlace returns the application's innermost function in a trace of Java, .NET or Node, whose frames begin with "at".
-func atPlace(text string) string {
+// placeInAtFrames returns the application's innermost function in a trace of Java, .NET or Node, whose frames begin
+// with "at".
+func placeInAtFrames(text string) string {
 	for l := range strings.Lines(text) {
 		frame, ok := strings.CutPrefix(strings.TrimSpace(l), "at ")
 		if !ok || !indented(l) || strings.HasPrefix(frame, "[") { // Jackson's "at [Source: …]" is no frame
@@ -104,7 +105,7 @@ func parseTraceback(text string) traceback {
 			continue
 		}
 		t.place = placeOf(function, file)
-		t.inApplication = isInnermost
+		t.raisedByApplication = isInnermost
 		if strings.HasPrefix(below, "    ") {
 			t.source = strings.TrimSpace(before(below, "\n"))
 		}
@@ -118,7 +119,7 @@ func readFormerPython(text, line string) (cause, string) {
 	parts := strings.Split(firstOfGroup(text), "Traceback (most recent call last):")
 	t, outer := parseTraceback(parts[len(parts)-1]), ""
 	for i := len(parts) - 2; i >= 0; i-- {
-		raised := t.inApplication && strings.HasPrefix(t.source, "raise ")
+		raised := t.raisedByApplication && strings.HasPrefix(t.source, "raise ")
 		raisedInExcept := raised && strings.Contains(parts[i], "\nDuring handling of the above")
 		wraps := raisedInExcept || strings.Contains(parts[i], "\nThe above exception was the direct cause")
 		inner := parseTraceback(parts[i])
@@ -129,21 +130,21 @@ func readFormerPython(text, line string) (cause, string) {
 		t = inner
 	}
 	c := cause{line: cmp.Or(t.line, line), outer: outer, place: t.place}
-	if t.inApplication && t.source != "" && !strings.Contains(t.source, "raise ") {
-		c = c.withSource(t.source)
+	if t.raisedByApplication && t.source != "" && !strings.Contains(t.source, "raise ") {
+		c = c.withFailedStatement(t.source)
 	}
 	return c, t.text
 }
 
-// withSource adds the statement that failed to the place, for errors whose message does not say which expression was
-// wrong. See also [withKeyFromData].
-func (c cause) withSource(source string) cause {
+// withFailedStatement adds source, the statement that failed, to the place, for errors whose message does not say which
+// expression was wrong. It also rewords a KeyError whose key comes from the data, as [withKeyFromData] does.
+func (c cause) withFailedStatement(source string) cause {
 	key, isKey := strings.CutPrefix(c.line, "KeyError: ")
 	name := strings.Trim(key, `'"`)
 	keyIsFromData := isKey && strings.Contains(source, "[") && !containsAny(source, "'"+name+"'", `"`+name+`"`, "{"+name)
 	switch {
 	case keyIsFromData:
-		c.line = missingKey + key
+		c.line = missingKeyPrefix + key
 		c.place += ": " + source
 	case containsAny(c.line, "'NoneType' object is not", "index out of range"), c.line == "AssertionError":
 		c.place += ": " + source
@@ -171,19 +172,19 @@ func firstOfGroup(text string) string {
 
 // formerValidators are the validators' formats that these rules know, in the order in which they are tried. Some are
 // shared with the current rules, by their index in [textReports].
-var formerValidators = slices.Concat(textReports[:2], []textReport{
+var formerValidators = slices.Concat(textReports[:2] /* pydantic */, []textReport{
 	{`"loc"`, regexp.MustCompile(`"loc": ?\[([^\]]*)`), regexp.MustCompile(`"type": ?"([\w.]+)"`)},                                                    // FastAPI
 	{`"path"`, regexp.MustCompile(`"path": ?\[([^\]]*)`), regexp.MustCompile(`"(?:code|type)": ?"([\w.]+)"`)},                                         // zod, Joi
 	{"instancePath", regexp.MustCompile(`instancePath"?: ?["']([^"']*)`), regexp.MustCompile(`(?s)instancePath.*?message"?: ?(?:"([^"]*)|'([^']*))`)}, // Ajv
-	textReports[2],
+	textReports[2], // jsonschema
 	{"propertyPath=", regexp.MustCompile(`propertyPath=([^,]*)`), regexp.MustCompile(`interpolatedMessage='([^']*)`)}, // Bean Validation
-}, textReports[3:])
+}, textReports[3:]) // Spring, Jackson
 
 // withFirstField replaces the line of a validator's report with its first field and rule. The current counterpart,
 // [readLine], uses all fields.
 func withFirstField(line, text string) string {
 	for _, v := range formerValidators {
-		if found := v.first(text); found != "" {
+		if found := v.firstViolation(text); found != "" {
 			return reportClass(line) + ": " + found
 		}
 	}

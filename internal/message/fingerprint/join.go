@@ -28,55 +28,55 @@ func (p Pattern) ID() string {
 func isPatternID(id string) bool { return strings.HasSuffix(id, patternSuffix) }
 
 // Patterns returns all patterns that a title fits.
-func Patterns(title string) (all []Pattern) {
-	eachPattern(title, func(p Pattern, _ ...span) { all = append(all, p) })
-	return all
+func Patterns(title string) (patterns []Pattern) {
+	eachPattern(title, func(p Pattern, _ ...span) { patterns = append(patterns, p) })
+	return patterns
 }
 
 // candidate is a pattern, with the evidence for it.
 type candidate struct {
 	pattern Pattern
 	titles  []string
-	spans   [2][]span // for each of its one or two new #s, the words that the titles have there
+	spans   [2][]span // spans[i][j] is what titles[j] has at the i-th new #; spans[1] is nil if there is one new #
 }
 
 // candidateKey identifies a candidate. The pattern alone is not enough: titles already contain #s, so one pattern can
 // result from replacing words at different positions.
 type candidateKey struct {
-	pattern                        Pattern
-	bytesBefore, bytesAfter, spans int // the bytes before the first new # and after the last, and the number of new #s
+	pattern                                  Pattern
+	bytesBefore, bytesAfter, newPlaceholders int // the number of new #s
 }
 
 // Join returns the pattern of each title that differs from enough others only in a value. Other titles are not in the
 // result. A pattern gets either all titles that fit it or none, so that its id later selects exactly what was listed.
 func Join(titles []string) map[string]Pattern {
-	all := map[candidateKey]*candidate{}
-	fitting := map[Pattern][]string{}
+	candidates := map[candidateKey]*candidate{}
+	titlesThatFit := map[Pattern][]string{}
 	for _, title := range slices.Compact(slices.Sorted(slices.Values(titles))) {
 		eachPattern(title, func(p Pattern, spans ...span) {
-			fitting[p] = append(fitting[p], title)
-			if slices.ContainsFunc(spans, span.isWeak) { // the title fits, but is no evidence
+			titlesThatFit[p] = append(titlesThatFit[p], title)
+			if slices.ContainsFunc(spans, span.isNoEvidence) { // the title fits, but is no evidence
 				return
 			}
 			key := candidateKey{
-				pattern:     p,
-				bytesBefore: spans[0].from(),
-				bytesAfter:  len(title) - spans[len(spans)-1].to(),
-				spans:       len(spans),
+				pattern:         p,
+				bytesBefore:     spans[0].from(),
+				bytesAfter:      len(title) - spans[len(spans)-1].to(),
+				newPlaceholders: len(spans),
 			}
-			if all[key] == nil {
-				all[key] = &candidate{pattern: p}
+			if candidates[key] == nil {
+				candidates[key] = &candidate{pattern: p}
 			}
-			all[key].add(title, spans)
+			candidates[key].add(title, spans)
 		})
 	}
 	joined := map[string]Pattern{}
-	for _, c := range proven(all) {
-		someAreTaken := slices.ContainsFunc(fitting[c.pattern], func(title string) bool { return joined[title] != "" })
-		if someAreTaken {
+	for _, c := range proven(candidates) {
+		overlapsEarlierPattern := slices.ContainsFunc(titlesThatFit[c.pattern], func(title string) bool { return joined[title] != "" })
+		if overlapsEarlierPattern {
 			continue
 		}
-		for _, title := range fitting[c.pattern] {
+		for _, title := range titlesThatFit[c.pattern] {
 			joined[title] = c.pattern
 		}
 	}
@@ -95,57 +95,57 @@ func (c *candidate) add(title string, spans []span) {
 }
 
 // proven returns the candidates that have enough evidence, those with the most titles first.
-func proven(all map[candidateKey]*candidate) (some []*candidate) {
-	for _, c := range all {
+func proven(candidates map[candidateKey]*candidate) (accepted []*candidate) {
+	for _, c := range candidates {
 		if len(c.titles) > 1 && c.isProven() {
-			some = append(some, c)
+			accepted = append(accepted, c)
 		}
 	}
-	slices.SortFunc(some, func(a, b *candidate) int {
+	slices.SortFunc(accepted, func(a, b *candidate) int {
 		return cmp.Or(len(b.titles)-len(a.titles), len(b.pattern)-len(a.pattern), cmp.Compare(a.pattern, b.pattern))
 	})
-	return some
+	return accepted
 }
 
-// isCode reports whether a word looks like an id or a code: it has a # or a digit, or is all in capitals.
-func isCode(text string) bool {
+// looksLikeCode reports whether a word looks like an id or a code: it has a # or a digit, or is all in capitals.
+func looksLikeCode(text string) bool {
 	if strings.ContainsAny(text, "#0123456789") {
 		return true
 	}
 	return isUpper(text[0]) && text == strings.ToUpper(text)
 }
 
-// varies reports whether spans, the words that several titles have at one #, differ enough to be values. otherIsProven
-// says that the pattern's other # is known to be a value, so that fewer codes will do.
+// variesLikeValue reports whether spans, the words that several titles have at one #, differ enough to be values.
+// otherIsProven says that the pattern's other # is known to be a value, so that fewer codes will do.
 //
 // Both the first and the last word must vary. In "vendor acme", "vendor globex" and "vendor hooli", the first word
 // belongs to the sentence. If the spans have clear bounds, as the names "Acme Ltd" and "Globex Inc" do, one end needs
 // only two different words.
-func varies(spans []span, otherIsProven bool) bool {
+func variesLikeValue(spans []span, otherIsProven bool) bool {
 	firstWords, lastWords := map[string]bool{}, map[string]bool{}
-	need := minValues
+	minDistinct := minValues
 	allCodes, allBounded := true, true
 	for _, s := range spans {
 		first, last := s[0], s[len(s)-1]
 		firstWords[first.text] = true
 		lastWords[last.text] = true
-		allCodes = allCodes && len(s) == 1 && isCode(first.text)
+		allCodes = allCodes && len(s) == 1 && looksLikeCode(first.text)
 		allBounded = allBounded && s.hasClearBounds()
-		if first.doubtful {
-			need = minDoubtfulValues
+		if first.needsMoreEvidence {
+			minDistinct = minAmbiguousValues
 		}
 	}
 	// If one title already has a # here, a code such as ABCDEF in another is a value that happens to have no digit.
 	expectsValue := firstWords["#"] || otherIsProven
 	if allCodes && expectsValue {
-		need = minCodeValues
+		minDistinct = minCodeValues
 	}
-	fewer := min(len(firstWords), len(lastWords))
-	more := max(len(firstWords), len(lastWords))
-	if fewer >= need {
+	distinctAtSteadierEnd := min(len(firstWords), len(lastWords))
+	distinctAtOtherEnd := max(len(firstWords), len(lastWords))
+	if distinctAtSteadierEnd >= minDistinct {
 		return true
 	}
-	return allBounded && more >= need && fewer > 1
+	return allBounded && distinctAtOtherEnd >= minDistinct && distinctAtSteadierEnd > 1
 }
 
 // isProven reports whether the words at each new # vary enough. Of two, one must do so without the other's help.
@@ -153,10 +153,10 @@ func (c *candidate) isProven() bool {
 	const alone, withOther = false, true
 	a, b := c.spans[0], c.spans[1]
 	if b == nil {
-		return varies(a, alone)
+		return variesLikeValue(a, alone)
 	}
-	if varies(a, alone) && varies(b, withOther) {
+	if variesLikeValue(a, alone) && variesLikeValue(b, withOther) {
 		return true
 	}
-	return varies(b, alone) && varies(a, withOther)
+	return variesLikeValue(b, alone) && variesLikeValue(a, withOther)
 }

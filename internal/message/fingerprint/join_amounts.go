@@ -12,13 +12,14 @@ import (
 // Each pattern is yielded with its evidence: the words in which titles of that pattern may differ. [Join] accepts a
 // pattern if the evidence of several titles varies enough.
 
+// pluralVerbs maps the singular of a verb to its plural.
 var pluralVerbs = map[string]string{"is": "are", "was": "were", "has": "have", "does": "do"}
 
 // pluralPatterns yields patterns in which singular and plural are the same, such as "# line(s) have no rate". One title
 // does not show which word is counted, so it yields one for each word near a #.
 //
-// The evidence is "#" for the singular, and "#" with the ending for the plural. [varies] takes those for codes, of
-// which two are enough.
+// The evidence is "#" for the singular, and "#" with the ending for the plural. [Join] treats those like codes,
+// of which two different ones prove a pattern.
 func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 	for i, w := range words {
 		followsNumber := i > 0 && words[i-1].text == "#"
@@ -48,7 +49,7 @@ func pluralPatterns(title string, words []word, yield func(Pattern, ...span)) {
 
 // mayBeCounted reports whether a word may be a plain noun.
 func mayBeCounted(text string) bool {
-	if len(text) < 2 || grammar[text] || isDigit(text[0]) {
+	if len(text) < 2 || grammarWords[text] || isDigit(text[0]) {
 		return false
 	}
 	return strings.Trim(text[1:], "abcdefghijklmnopqrstuvwxyz") == ""
@@ -63,12 +64,13 @@ func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 		return
 	}
 	names := listedNames(line, words)
-	early := names[:min(len(names), 2*maxPairedSpans)]
-	for i, first := range early {
+	pairedNames := names[:min(len(names), 2*maxPairedSpans)] // bounds the work for a long title
+	for i, first := range pairedNames {
 		if len(strings.Fields(line[:first.from()])) < first.minOtherWords() {
 			continue
 		}
-		for j, second := range early[i:] {
+		for j, second := range pairedNames[i:] {
+			// second only marks where the gap ends, so a single word is enough. listEnds tries the longer names.
 			if second.from() <= first.to() || len(second) > 1 {
 				continue
 			}
@@ -88,7 +90,7 @@ func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 func listedNames(line string, words []word) (names []span) {
 	const maxNameWords = 4
 	for i := range words {
-		for j := i; j < min(len(words), i+maxNameWords) && !words[j].fixed; j++ {
+		for j := i; j < min(len(words), i+maxNameWords) && !words[j].neverValue; j++ {
 			if j > i && line[words[j-1].to:words[j].from] != " " {
 				break
 			}
@@ -113,14 +115,14 @@ func listEnds(line string, first span, gap string, names []span) (ends []span) {
 	if hasItemBeforeFirst || !strings.HasSuffix(head, itemStart) {
 		return nil
 	}
-	next := first.to() + len(gap)
+	nextNameStart := first.to() + len(gap)
 	for _, name := range names {
-		if name.from() != next {
+		if name.from() != nextNameStart {
 			continue
 		}
 		switch tail := line[name.to():]; {
 		case strings.HasPrefix(tail, gap): // the list goes on
-			next = name.to() + len(gap)
+			nextNameStart = name.to() + len(gap)
 			ends = nil
 		case strings.HasPrefix(tail, itemEnd):
 			ends = append(ends, name)

@@ -29,18 +29,19 @@ func eachPattern(title string, yield func(Pattern, ...span)) {
 	if hasPlace {
 		tailPattern(title, line, yield)
 	}
-	spans, total := valueSpans(line, words), span(words).unmaskedWords()
-	for i, a := range spans {
-		remaining := total - a.unmaskedWords()
-		if remaining < a.minOtherWords() && !namesMissingThing(line[:a.from()]) {
+	spans, titleWords := valueSpans(line, words), span(words).unmaskedWords()
+	for i, first := range spans {
+		wordsLeft := titleWords - first.unmaskedWords()
+		if wordsLeft < first.minOtherWords() && !namesMissingThing(line[:first.from()]) {
 			continue
 		}
-		yield(Pattern(title[:a.from()]+"#"+title[a.to():]), a)
+		yield(Pattern(title[:first.from()]+"#"+title[first.to():]), first)
 		for j := i + 1; j < min(len(spans), maxPairedSpans); j++ {
-			b := spans[j]
-			isApart := b.from() > a.to()+1
-			if isApart && remaining-b.unmaskedWords() > a.minOtherWords() {
-				yield(Pattern(title[:a.from()]+"#"+title[a.to():b.from()]+"#"+title[b.to():]), a, b)
+			second := spans[j]
+			// A pattern with two new #s must keep one more word than a pattern with one.
+			isApart := second.from() > first.to()+1
+			if isApart && wordsLeft-second.unmaskedWords() > first.minOtherWords() {
+				yield(Pattern(title[:first.from()]+"#"+title[first.to():second.from()]+"#"+title[second.to():]), first, second)
 			}
 		}
 	}
@@ -71,35 +72,36 @@ func (s span) beginsWide() bool {
 	return isWide(r)
 }
 
-// valueSpans returns each run of words that may be a value. A run has no fixed word, and only spaces, commas and dots
-// between its words.
+// valueSpans returns each run of words that may be a value. A run has no word that says what went wrong, and only
+// spaces, commas and dots between its words.
 func valueSpans(line string, words []word) (spans []span) {
 	for i := range words {
-		for j := i; j < min(len(words), i+maxSpanWords) && !words[j].fixed; j++ {
+		for j := i; j < min(len(words), i+maxSpanWords) && !words[j].neverValue; j++ {
 			if j > i && strings.Trim(line[words[j-1].to:words[j].from], " ,.") != "" {
 				break
 			}
-			spans = append(spans, span(words[i:j+1]).variants(line)...)
+			spans = append(spans, span(words[i:j+1]).valueVariants(line)...)
 		}
 	}
 	return spans
 }
 
-// variants returns the ways in which these words can be a value: none, as they are, or also with the dot after them.
-func (s span) variants(line string) []span {
+// valueVariants returns the ways in which these words can be a value: none, as they are, or also with the dot after
+// them.
+func (s span) valueVariants(line string) []span {
 	last := len(s) - 1
 	hasSeveralWords := len(s) > 1
-	isPlainWord := func(w word) bool { return w.weak && !isUpper(w.text[0]) }
-	if hasSeveralWords && (isPlainWord(s[last]) || isPlainWord(s[0])) { // a value with a word about it, as in "tenant acme"
+	isPlainWord := func(w word) bool { return w.noEvidence && !isUpper(w.text[0]) }
+	if hasSeveralWords && (isPlainWord(s[last]) || isPlainWord(s[0])) { // in "tenant acme", only acme is the value
 		return nil
 	}
-	if s.isSentence(line) { // it may be the reason itself, so rule it out, or ask for more evidence
+	if s.mayBeReason(line) { // titles with different reasons must stay apart
 		mayBePhrase := hasSeveralWords && !s.hasClearBounds()
-		if s.beginsWide() || mayBePhrase || s.isWeak() {
+		if s.beginsWide() || mayBePhrase || s.isNoEvidence() {
 			return nil
 		}
 		s = slices.Clone(s)
-		s[0].doubtful = true
+		s[0].needsMoreEvidence = true
 	}
 	if !strings.HasPrefix(line[s.to():], ".") {
 		return []span{s}
@@ -109,8 +111,10 @@ func (s span) variants(line string) []span {
 	return []span{s, dotted}
 }
 
-// isWeak reports whether s has only common words, which are no evidence of a value.
-func (s span) isWeak() bool { return !slices.ContainsFunc(s, func(w word) bool { return !w.weak }) }
+// isNoEvidence reports whether s has only common words, which are no evidence of a value.
+func (s span) isNoEvidence() bool {
+	return !slices.ContainsFunc(s, func(w word) bool { return !w.noEvidence })
+}
 
 // hasClearBounds reports whether it is evident where the value begins and ends: it follows a bracket or a quote, or its
 // first and last words begin with capitals.
@@ -118,12 +122,12 @@ func (s span) hasClearBounds() bool {
 	firstInitial, _ := utf8.DecodeRuneInString(s[0].text)
 	lastInitial, _ := utf8.DecodeRuneInString(s[len(s)-1].text)
 	isCapitalised := unicode.IsUpper(firstInitial) && unicode.IsUpper(lastInitial)
-	return s[0].opens || isCapitalised
+	return s[0].followsOpening || isCapitalised
 }
 
-// isSentence reports whether s may be the reason for the failure, as in "charge order: deadlock". That is so if it ends
-// the line after a colon, unless the words before announce a value, as in "unknown tenant: acme".
-func (s span) isSentence(line string) bool {
+// mayBeReason reports whether s may be the reason for the failure, as in "charge order: deadlock". That is so if it
+// ends the line after a colon, unless the words before announce a value, as in "unknown tenant: acme".
+func (s span) mayBeReason(line string) bool {
 	head, followsColon := strings.CutSuffix(line[:s.from()], ": ")
 	endsLine := s.to() >= len(line)-1 // a full stop may follow
 	if !followsColon || !endsLine {
@@ -141,10 +145,10 @@ func (s span) isSentence(line string) bool {
 	return !announcesValue
 }
 
-// namesMissingThing reports whether head has an exception whose whole message is usually a name, as in "NoSuchKey:
-// acme".
-func namesMissingThing(head string) bool {
-	return containsAny(head, "NotFound", "NoSuch", "Unknown", "AlreadyExists")
+// namesMissingThing reports whether the text before a span has an exception whose whole message is usually a name, as
+// in "NoSuchKey: acme".
+func namesMissingThing(textBefore string) bool {
+	return containsAny(textBefore, "NotFound", "NoSuch", "Unknown", "AlreadyExists")
 }
 
 // assignmentPattern yields the pattern in which the values of several key=value pairs are each a #, such as "sku=#
@@ -190,7 +194,7 @@ func valueEnd(title string, words []word) int {
 		if strings.HasPrefix(title[words[i].to:], "=") {
 			return len(strings.TrimRight(title[:words[i].from], " ,;"))
 		}
-		if words[i].fixed {
+		if words[i].neverValue {
 			break
 		}
 	}
@@ -211,12 +215,12 @@ func tailPattern(title, line string, yield func(Pattern, ...span)) {
 		return
 	}
 	value := standInForValues(title, tail)
-	value.doubtful = true
+	value.needsMoreEvidence = true
 	// After a word such as "argument", the tail may name a part of the program. Only free text is evidence of a value.
 	if wordsBeforeProgramName[strings.ToLower(afterLast(opening, " "))] {
 		isFreeText := strings.ContainsAny(tail, " /?!%&") && !strings.ContainsAny(tail, `"'.(`)
-		value.weak = !isFreeText
-		value.doubtful = false
+		value.noEvidence = !isFreeText
+		value.needsMoreEvidence = false
 	}
 	yield(Pattern(title[:len(line)-len(tail)]+"#"+title[len(line):]), span{value})
 }

@@ -12,10 +12,10 @@ import (
 // required".
 
 const (
-	// How many different values prove a pattern: normally, if the word is doubtful, and for codes (see [varies]).
-	minValues         = 3
-	minDoubtfulValues = 5
-	minCodeValues     = 2
+	// How many different values prove a pattern: normally, if a word needsMoreEvidence, and for codes such as EUR.
+	minValues          = 3
+	minAmbiguousValues = 5
+	minCodeValues      = 2
 
 	maxSpanWords   = 6  // the most words in one value
 	maxPairedSpans = 40 // only so many spans are combined in pairs, which bounds the patterns of one title
@@ -23,12 +23,12 @@ const (
 
 // word is a word of a title, or one character of a script without spaces.
 type word struct {
-	text     string
-	from, to int  // it is title[from:to]
-	fixed    bool // it says what went wrong, so it is no part of a value
-	weak     bool // a common word: unless it is fixed, it may be in a value, but it is no evidence of one
-	opens    bool // it follows an opening bracket or a quote
-	doubtful bool // it may be a value or a field's name, so it needs more evidence
+	text              string
+	from, to          int  // it is title[from:to]
+	neverValue        bool // it says what went wrong, so it is no part of a value
+	noEvidence        bool // a common word, such as "of": it may occur in a value, but does not suggest one
+	followsOpening    bool // it follows an opening bracket or a quote
+	needsMoreEvidence bool // it may be a value, but also a field's name or the reason for the failure
 }
 
 // splitWords splits the line of a title into classified words. hasPlace says whether the title also names the function
@@ -46,7 +46,7 @@ func splitWords(line string, hasPlace bool) (words []word) {
 		isPunctuation := endsWord(r) && !unicode.IsLetter(r)
 		if text != "" && !isPunctuation {
 			w := word{text: text, from: at, to: at + len(text)}
-			w.opens = w.from > 0 && strings.IndexByte("[(\"'", line[w.from-1]) >= 0
+			w.followsOpening = w.from > 0 && strings.IndexByte("[(\"'", line[w.from-1]) >= 0
 			var previous word
 			if len(words) > 0 {
 				previous = words[len(words)-1]
@@ -70,22 +70,22 @@ func endsWord(r rune) bool {
 // withCommonWordAllowed lets some common words be part of a value after all, as "of" is in "Bank of Lagos". It allows
 // more if the title has a place, because titles from the same function are safer to join.
 func (w word) withCommonWordAllowed(line string, hasPlace bool) word {
-	if !w.weak {
+	if !w.noEvidence {
 		return w
 	}
-	capital := isUpper(w.text[0]) && (len(w.text) == 1 || !isUpper(w.text[1])) // "Open", but not "OPEN"
+	isCapitalised := isUpper(w.text[0]) && (len(w.text) == 1 || !isUpper(w.text[1])) // "Open", but not "OPEN"
 	switch lower := strings.ToLower(w.text); {
 	case lower == "of", lower == "the", lower == "a":
-		w.fixed = false
-	case !grammar[lower]:
+		w.neverValue = false
+	case !grammarWords[lower]:
 		isLast := w.to == len(line)
-		mayBeInValue := capital || (hasPlace && !isLast)
-		w.fixed = !mayBeInValue
+		mayBeInValue := isCapitalised || (hasPlace && !isLast)
+		w.neverValue = !mayBeInValue
 	}
 	return w
 }
 
-// classified sets fixed, weak and doubtful, by the word itself and by its neighbours in line.
+// classified sets neverValue, noEvidence and needsMoreEvidence, by the word itself and by its neighbours in line.
 func (w word) classified(line string, previous word) word {
 	if w.text == "#" {
 		return w
@@ -97,34 +97,35 @@ func (w word) classified(line string, previous word) word {
 	followsValueNoun := wordsBeforeValue[previousWord] && gap == " "
 	switch {
 	case identifiesFailure(w.text), statesExcess(w.text, rest),
-		standsLikeName(previousWord, rest), isLabel(w.text, beginsMessage, rest):
-		w.fixed = true
-	case isState(w.text, previousWord, line): // a value, although it is a common word
-	case followsValueNoun && !grammar[w.text] && rest != "": // a value even if common, as in "status paid is …"
-		w.doubtful = isCommon(w.text)
+		isProgramNameByContext(previousWord, rest), namesWhatFailed(w.text, beginsMessage, rest):
+		w.neverValue = true
+	case isStateInTransition(w.text, previousWord, line): // a value, although it is a common word
+	case followsValueNoun && !grammarWords[w.text] && rest != "": // a value even if common, as in "status paid is …"
+		w.needsMoreEvidence = isCommon(w.text)
 	default:
-		w.fixed = isCommon(w.text)
-		w.weak = w.fixed
-		w.doubtful = mayBeField(w.text, previousWord, gap, rest)
+		w.neverValue = isCommon(w.text)
+		w.noEvidence = w.neverValue
+		w.needsMoreEvidence = mayBeField(w.text, previousWord, gap, rest)
 	}
 	return w
 }
 
-// standsLikeName reports whether the words around a word show that it names a part of the program, as in "column vat"
-// or "vat is required". rest is the text after the word.
-func standsLikeName(previousWord, rest string) bool {
+// isProgramNameByContext reports whether the words around a word show that it names a part of the program, as in
+// "column vat" or "vat is required". rest is the text after the word.
+func isProgramNameByContext(previousWord, rest string) bool {
 	if wordsBeforeProgramName[previousWord] {
 		return true
 	}
 	return hasAnyPrefix(rest, phrasesAfterProgramName...) && !wordsBeforeOwner[previousWord]
 }
 
-// isState reports whether text is one of the two states in a phrase such as "cannot go from shipped to paid".
-func isState(text, previousWord, line string) bool {
+// isStateInTransition reports whether text is one of the two states in a phrase such as "cannot go from shipped to
+// paid".
+func isStateInTransition(text, previousWord, line string) bool {
 	if previousWord != "from" && previousWord != "to" {
 		return false
 	}
-	if !isCommon(text) || grammar[text] {
+	if !isCommon(text) || grammarWords[text] {
 		return false
 	}
 	transition := after(line, " from ")
@@ -134,9 +135,9 @@ func isState(text, previousWord, line string) bool {
 	return strings.Contains(transition, " to "+text)
 }
 
-// isLabel reports whether the first word of a message says which thing or step has failed, as in "coupon # not found"
-// or "saving order".
-func isLabel(text string, beginsMessage bool, rest string) bool {
+// namesWhatFailed reports whether the first word of a message says which thing or step has failed, as in "coupon # not
+// found" or "saving order".
+func namesWhatFailed(text string, beginsMessage bool, rest string) bool {
 	if !beginsMessage {
 		return false
 	}
@@ -147,7 +148,7 @@ func isLabel(text string, beginsMessage bool, rest string) bool {
 // mayBeField reports whether a word stands where errors often name a field. gap is the text between it and the previous
 // word, and rest the text after it.
 func mayBeField(text, previousWord, gap, rest string) bool {
-	if isCode(text) && !strings.Contains(text, "_") { // a code such as EUR, but not a name such as VAT_ID
+	if looksLikeCode(text) && !strings.Contains(text, "_") { // a code such as EUR, but not a name such as VAT_ID
 		return false
 	}
 	// For example "vat was empty" as a subject, and "invalid vat" or "cannot assign to vat" as an object.
@@ -184,7 +185,7 @@ func isCommon(text string) bool {
 	if isCountry || isInitial {
 		return false
 	}
-	if grammar[lower] || vocabulary[lower] || vocabulary[strings.TrimSuffix(lower, "s")] {
+	if grammarWords[lower] || errorVocabulary[lower] || errorVocabulary[strings.TrimSuffix(lower, "s")] {
 		return true
 	}
 	if strings.ContainsAny(text, "./-") { // such as a file or a host
@@ -210,10 +211,10 @@ var (
 	// A value follows these, even if it is a common word.
 	wordsBeforeValue = wordSet("status state user tenant role")
 
-	// grammar and vocabulary are the common words: see [isCommon].
-	grammar = wordSet(`a an the is are was were be been has have had do does did not no cannot can can't could must should will to of in on at for from by with
+	// The common words (see [isCommon]): those of any English sentence, and those that errors often use.
+	grammarWords = wordSet(`a an the is are was were be been has have had do does did not no cannot can can't could must should will to of in on at for from by with
 		without into or but if than too already still while when after before`)
-	vocabulary = wordSet(`error failure fail invalid valid unknown missing empty null nil none undefined true false found exist bad wrong illegal unavailable
+	errorVocabulary = wordSet(`error failure fail invalid valid unknown missing empty null nil none undefined true false found exist bad wrong illegal unavailable
 		forbidden unauthorized conflict internal timeout reset broken down up full busy gone open close read write load save get put post set create update delete insert
 		select send fetch parse decode encode connect start stop begin commit lock locked closed frozen inactive active paid sent overdue duplicate negative positive zero
 		large small long short high low many few old required corrupt stale eof string number int integer float bool boolean object array list dict str

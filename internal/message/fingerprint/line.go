@@ -9,9 +9,9 @@ import (
 // The text may come from Holdfast's sidecar, which runs a user's program or calls their HTTP service, and reports its
 // output as the error.
 
-// killedPrefixes are the sidecar's errors for a program that had no chance to name a cause. The output that follows is
-// its ordinary log, which differs from one message to the next.
-var killedPrefixes = []string{
+// killedProgramErrors are the sidecar's errors for a program that had no chance to name a cause. The output that
+// follows is its ordinary log, which differs from one message to the next.
+var killedProgramErrors = []string{
 	"the worker was killed: it took longer than --timeout allows",
 	"the command was killed: it took longer than --timeout allows",
 	"the worker ended (signal: killed)",
@@ -23,13 +23,14 @@ var killedPrefixes = []string{
 //
 // Every version of the rules starts from this line, so its results must not change.
 func basicLine(text string) string {
-	for _, prefix := range killedPrefixes {
+	for _, prefix := range killedProgramErrors {
 		if strings.HasPrefix(text, prefix) {
 			return prefix
 		}
 	}
+	// Shortening may leave "START […] CAUSE […] END", with the cause and each marker on a line of its own.
 	if parts := strings.SplitN(text, "\n"+truncationMarker+"\n", 3); len(parts) == 3 && !strings.Contains(parts[1], "\n") {
-		return parts[1] // one line between two markers is the cause, which was kept when the text was shortened
+		return parts[1]
 	}
 	text, isProgramOutput := stripSidecarPrefix(strings.TrimSpace(text))
 	text = compactJSON(text)
@@ -148,9 +149,9 @@ func causeAboveFrames(text string, isProgramOutput bool) string {
 	}
 }
 
-// maxJoined is the length in bytes at which [linesAboveFrames] stops joining lines. Other rules also search only this
-// much of a long line.
-const maxJoined = 4 * maxTitle
+// maxSearchedBytes is how much of a long line many rules look at. [linesAboveFrames] therefore stops joining lines at
+// this length.
+const maxSearchedBytes = 4 * maxTitle
 
 // linesAboveFrames returns the lines above the first frame. One that ends with a colon is joined with the next.
 func linesAboveFrames(text string) (lines []string) {
@@ -163,7 +164,7 @@ func linesAboveFrames(text string) (lines []string) {
 			continue
 		}
 		last := len(lines) - 1
-		if last >= 0 && strings.HasSuffix(lines[last], ":") && len(lines[last]) < maxJoined {
+		if last >= 0 && strings.HasSuffix(lines[last], ":") && len(lines[last]) < maxSearchedBytes {
 			lines[last] += " " + l
 		} else {
 			lines = append(lines, l)

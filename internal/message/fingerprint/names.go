@@ -15,7 +15,7 @@ const Unexplained = "nothing says why it is here"
 const (
 	nameMark = "[group: "
 	typeMark = ", of type "
-	maxName  = 120
+	maxName  = 120 // bytes of a group's name, or of a message's type
 )
 
 // Named puts a group's name before an error text, as the line "[group: NAME]". As part of the text, it survives every
@@ -30,8 +30,8 @@ func Named(name, text string) string {
 
 // cutName undoes [Named]. name is "" if the text has none.
 func cutName(text string) (name, rest string) {
-	if after, ok := strings.CutPrefix(text, nameMark); ok {
-		first, rest, _ := strings.Cut(after, "\n")
+	if afterMark, ok := strings.CutPrefix(text, nameMark); ok {
+		first, rest, _ := strings.Cut(afterMark, "\n")
 		if name, ok := strings.CutSuffix(first, "]"); ok {
 			return oneLine(name, maxName), rest
 		}
@@ -40,8 +40,8 @@ func cutName(text string) (name, rest string) {
 }
 
 // WithMessageType adds the type of a message to the placeholder for its missing error.
-func WithMessageType(text, kind string) string {
-	return text + labelled(typeMark, oneLine(kind, maxName))
+func WithMessageType(text, messageType string) string {
+	return text + prefixedIfAny(typeMark, oneLine(messageType, maxName))
 }
 
 // IsErrorless reports whether a text, or a title, is the placeholder for a missing error.
@@ -50,9 +50,9 @@ func IsErrorless(text string) bool {
 }
 
 // cutMessageType undoes [WithMessageType].
-func cutMessageType(text string) (rest, kind string) {
+func cutMessageType(text string) (rest, messageType string) {
 	if IsErrorless(text) {
-		text, kind, _ = strings.Cut(text, typeMark)
+		text, messageType, _ = strings.Cut(text, typeMark)
 	}
-	return text, kind
+	return text, messageType
 }

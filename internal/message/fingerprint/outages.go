@@ -15,25 +15,26 @@ var transientError = regexp.MustCompile(`(status|code|http|error|answered|return
 
 // LooksTransient reports whether the line of an error says that something else is down or busy.
 func LooksTransient(line string) bool {
-	return transientError.MatchString(strings.ToLower(cut(line, maxJoined)))
+	return transientError.MatchString(strings.ToLower(cut(line, maxSearchedBytes)))
 }
 
 // isSameForAllCallers reports whether an error has one cause, whichever function meets it: an outage of a named
 // address, or a fault in the database or the machine. Its group's title then names no function, so that all callers
 // share one group.
 func isSameForAllCallers(line string) bool {
-	lower := strings.ToLower(cut(line, maxJoined))
-	isOutageAtAddress := isOutage(line) && address.MatchString(after(lower, ": "))
+	lower := strings.ToLower(cut(line, maxSearchedBytes))
+	// The address must be in the message, which follows the error's type and ": ".
+	isOutageAtAddress := isOutage(line) && serverAddress.MatchString(after(lower, ": "))
 	return isOutageAtAddress || namesSchemaOrResource(lower)
 }
 
-// address matches a sign that a line names a server: "db:5432", a URL, "port=443", Python's "('db', 5432)", or Node's
-// "enotfound bank.example".
-var address = regexp.MustCompile(`[\w\]]:\d{2,5}\b|://|port[ =]\d|', \d+\)|enotfound \w`)
+// serverAddress matches a sign that a line names a server: "db:5432", a URL, "port=443", Python's "('db', 5432)", or
+// Node's "enotfound bank.example".
+var serverAddress = regexp.MustCompile(`[\w\]]:\d{2,5}\b|://|port[ =]\d|', \d+\)|enotfound \w`)
 
 // isOutage reports whether a line has a word that suggests that another service is down.
 func isOutage(line string) bool {
-	lower := strings.ToLower(cut(line, maxJoined))
+	lower := strings.ToLower(cut(line, maxSearchedBytes))
 	return containsAny(lower, "refused", "timed out", "timeout", "timedout", "unavailable",
 		"connection reset", "econnreset", "unreachable", "enotfound", "max retries")
 }

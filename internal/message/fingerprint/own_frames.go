@@ -22,20 +22,21 @@ func OwnFrames(text string, n int) (own []Frame) {
 		if e.kind != applicationFrame || len(own) == n {
 			continue
 		}
-		if f := e.displayed(); !slices.Contains(own, f) { // a recursion repeats its frames
+		if f := e.toFrame(); !slices.Contains(own, f) { // a recursion repeats its frames
 			own = append(own, f)
 		}
 	}
 	return own
 }
 
-// displayed converts an application's frame, whose place is "function (file)" or only one of those.
-func (e entry) displayed() Frame {
+// toFrame converts an application's frame, whose place is "function (file)" or only one of those.
+func (e entry) toFrame() Frame {
 	function, file, _ := strings.Cut(strings.TrimSuffix(e.place, ")"), " (")
 	f := Frame{Function: function, Location: cmp.Or(pathEnd(e.printedLocation()), file)}
 	if strings.Contains(f.Location, f.Function+":") { // the place of an anonymous function is its file
 		f.Function = ""
 	}
+	// Each part gets as much room as a source line gets in a title.
 	return Frame{Function: oneLine(f.Function, maxStatement), Location: oneLine(f.Location, maxStatement)}
 }
 
@@ -49,7 +50,7 @@ func (e entry) printedLocation() string {
 		return before(after(first, `File "`), `"`) + ":" + before(after(first, `", line `), ",")
 	case isGoFile(second): // Go, on the next line: /src/tax.go:17 +0x1d
 		return before(strings.TrimSpace(second), " +0x")
-	case hasOwnSymbols(first): // .NET: at Tax.Rate() in C:\Tax.cs:line 17
+	case hasApplicationSymbols(first): // .NET: at Tax.Rate() in C:\Tax.cs:line 17
 		return strings.Replace(after(first, ") in "), ":line ", ":", 1)
 	case strings.Contains(first, "("): // Java or Node: at Tax.rate(Tax.java:17)
 		return locationIfItHasLine(before(afterLast(first, "("), ")"))

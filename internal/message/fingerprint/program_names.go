@@ -23,7 +23,7 @@ var identifier = regexp.MustCompile(`^[A-Za-z_$][A-Za-z_$./:-]{0,79}$`)
 func (s *scanner) quotesProgramName(quoted, rest string) bool {
 	noun := s.adjacentWord()
 	if noun == "named" || noun == "name" || noun == "called" { // the noun comes one word earlier, as in "bean named"
-		noun = strings.ToLower(s.previousWord)
+		noun = strings.ToLower(s.wordBeforeLast)
 	}
 	next := strings.TrimPrefix(rest, " ")
 	undefined := hasAnyPrefix(next, "is not defined", "is not set", "is not a function", "is not callable")
@@ -31,17 +31,17 @@ func (s *scanner) quotesProgramName(quoted, rest string) bool {
 	return (hasProgramNoun || undefined) && identifier.MatchString(quoted)
 }
 
-// Both capture a noun and a name. namedPart matches prose such as "on the fields: (`email`)". namedProperty matches a
-// property of an error as Node prints it, such as "  column: 'city',".
+// Both capture a noun and a name. partInProse matches prose such as "on the fields: (`email`)". partInNodeProperty
+// matches a property of an error as Node prints it, such as "  column: 'city',".
 var (
-	namedPart     = regexp.MustCompile(`(?i)\b(column|constraint|field|parameter|argument|property|attribute)s?:? \(?["'\x60]([A-Za-z_][A-Za-z_.]*)["'\x60]`)
-	namedProperty = regexp.MustCompile(`\n +(column|constraint|field|param|property): '([A-Za-z_][A-Za-z_.]*)',?\n`)
+	partInProse        = regexp.MustCompile(`(?i)\b(column|constraint|field|parameter|argument|property|attribute)s?:? \(?["'\x60]([A-Za-z_][A-Za-z_.]*)["'\x60]`)
+	partInNodeProperty = regexp.MustCompile(`\n +(column|constraint|field|param|property): '([A-Za-z_][A-Za-z_.]*)',?\n`)
 )
 
-// nameBelow returns a suffix such as " (column city)" for the line of an error, or "". Some errors name the part at
-// fault only in their further lines, or in Node's list of their properties. Without it, failures of different columns
-// would share a group. text is the whole error.
-func nameBelow(line, text string) string {
+// partAtFaultSuffix returns a suffix such as " (column city)" for the line of an error, or "". Some errors name the
+// part at fault only in their further lines, or in Node's list of their properties. Without it, failures of different
+// columns would share a group. text is the whole error.
+func partAtFaultSuffix(line, text string) string {
 	const maxLines, maxBytes = 8, 4 << 10
 	at := strings.LastIndex(text, line)
 	if at < 0 || line == "" {
@@ -53,15 +53,15 @@ func nameBelow(line, text string) string {
 	}
 	below := cut(text[at+len(line):], maxBytes)
 	message := linesAboveFrames(before(below, "Traceback ("))
-	found := namedPart.FindStringSubmatch(strings.Join(message[:min(len(message), maxLines)], "\n"))
+	found := partInProse.FindStringSubmatch(strings.Join(message[:min(len(message), maxLines)], "\n"))
 	if found == nil {
-		found = namedProperty.FindStringSubmatch(after(below, " {"))
+		found = partInNodeProperty.FindStringSubmatch(after(below, " {")) // Node's properties begin at the brace
 	}
 	if found == nil {
 		return ""
 	}
 	noun, name := found[1], found[2]
-	if strings.Contains(line, name) || namedPart.MatchString(line) { // the line already names a part
+	if strings.Contains(line, name) || partInProse.MatchString(line) { // the line already names a part
 		return ""
 	}
 	return " (" + strings.ToLower(noun) + " " + name + ")"

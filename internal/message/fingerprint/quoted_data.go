@@ -13,13 +13,13 @@ import (
 // very long line, it only removes the rows, unless that makes it short enough.
 func withoutData(line string) string {
 	if len(line) > maxListBytes {
-		line = withoutRows(line)
+		line = withoutSQLRows(line)
 	}
 	if len(line) > maxListBytes || !mayHaveData(line) {
 		return line
 	}
 	line = withUnquotedDocument(line)
-	line = withoutRows(line)
+	line = withoutSQLRows(line)
 	line = withoutAllRecords(line)
 	line = withoutElision(line)
 	line = withoutRepeats(line)
@@ -31,9 +31,9 @@ func withoutData(line string) string {
 // short data on the same line. Both must give the same title.
 func withClosingBracket(line string) string {
 	switch {
-	case strings.HasSuffix(line, " [") && hasOwnWords(strings.TrimSuffix(line, "[")):
+	case strings.HasSuffix(line, " [") && hasMessageWords(strings.TrimSuffix(line, "[")):
 		return line + " {…} ]"
-	case strings.HasSuffix(line, " {") && hasOwnWords(strings.TrimSuffix(line, "{")):
+	case strings.HasSuffix(line, " {") && hasMessageWords(strings.TrimSuffix(line, "{")):
 		return line + "…}"
 	}
 	return line
@@ -73,29 +73,30 @@ func withUnquotedDocument(line string) string {
 	if !containsAny(line, `"{`, `"[`, `'{'`, `'['`) {
 		return line
 	}
-	at := documentStart.FindStringIndex(line)
-	if at == nil {
+	match := documentStart.FindStringIndex(line)
+	if match == nil {
 		return line
 	}
-	start := at[0] + 1
-	quote := line[at[0]:start]
+	start := match[0] + 1
+	quote := line[match[0]:start]
 	end := start + bracketLength(line[start:])
 	document := strings.ReplaceAll(line[start:end], "<EOL>", "") // Spring prints a line break so
-	return line[:at[0]] + document + strings.TrimPrefix(line[end:], quote)
+	return line[:match[0]] + document + strings.TrimPrefix(line[end:], quote)
 }
 
-// statementStart matches the start of an SQL statement, such as "insert into" or "update t set".
-var statementStart = regexp.MustCompile(`(?i)\b(?:(?:insert|replace|merge)(?: \w+){0,2} into|delete from \S+ where|update \S+ set|select .* from .* where) `)
+// sqlStart matches the start of an SQL statement, such as "insert into" or "update t set".
+var sqlStart = regexp.MustCompile(`(?i)\b(?:(?:insert|replace|merge)(?: \w+){0,2} into|delete from \S+ where|update \S+ set|select .* from .* where) `)
 
-// hasStatement reports whether a line quotes SQL.
-func hasStatement(line string) bool {
-	line = cut(line, maxJoined)
-	return containsAny(line, " into ", " INTO ", " where ", " WHERE ", " set ", " SET ") && statementStart.MatchString(line)
+// quotesSQL reports whether a line quotes SQL.
+func quotesSQL(line string) bool {
+	line = cut(line, maxSearchedBytes)
+	return containsAny(line, " into ", " INTO ", " where ", " WHERE ", " set ", " SET ") && sqlStart.MatchString(line)
 }
 
-// withoutRows replaces the lists after VALUES and IN of an SQL statement. "values (1, 2), (3, 4)" becomes "values (…)".
-func withoutRows(line string) string {
-	if !hasStatement(line) {
+// withoutSQLRows replaces the lists after VALUES and IN of an SQL statement. "values (1, 2), (3, 4)" becomes "values
+// (…)".
+func withoutSQLRows(line string) string {
+	if !quotesSQL(line) {
 		return line
 	}
 	const row = "(…)"

@@ -22,6 +22,7 @@ func Read(text string) *Reading {
 // Group returns the text's group under one version of the rules. Its Values are shared between calls.
 func (r *Reading) Group(version int) Group {
 	if r.groups[version].ID == "" {
+		// The empty, non-nil slice asks for the group's Values.
 		r.groups[version] = r.groupBy(version, []Value{}).withTitle(r.recorded.of(version))
 	}
 	return r.groups[version]
@@ -29,10 +30,10 @@ func (r *Reading) Group(version int) Group {
 
 // Line is [Line] for the text.
 func (r *Reading) Line() string {
-	if name, rest := cutName(r.text); rest != r.text { // a handler has named the group
-		return cmp.Or(readCurrent(rest).readable().line, name)
+	if name, rest := cutName(r.text); rest != r.text { // the text began with a name that a handler gave the group
+		return cmp.Or(readCause(rest).withSQLUnsorted().line, name)
 	}
-	return r.currentCause().readable().line
+	return r.currentCause().withSQLUnsorted().line
 }
 
 // parsedText is an error text without its [recordedTitles]. It caches the work that versions of the rules share.
@@ -41,12 +42,12 @@ type parsedText struct {
 	cause  cause // valid if parsed
 	parsed bool
 
-	groupOfBoth Group // set once [CurrentRules] have given a group that [fourthRules] would give too
+	sharedByFourthAndCurrent Group // set once [CurrentRules] have given a group that [fourthRules] would give too
 }
 
 func (p *parsedText) currentCause() cause {
 	if !p.parsed {
-		p.cause = readCurrent(p.text)
+		p.cause = readCause(p.text)
 		p.parsed = true
 	}
 	return p.cause
@@ -56,7 +57,7 @@ func (p *parsedText) currentCause() cause {
 // [assignedCause].
 func (p *parsedText) thirdCause() cause {
 	if strings.Contains(p.text, assignedCauseMark) {
-		return currentRules.read(p.text)
+		return latestRules.read(p.text)
 	}
 	return p.currentCause()
 }

@@ -59,17 +59,18 @@ func cutRecordedTitles(text string) (rest string, recorded recordedTitles) {
 
 // withTitle replaces the title of g, which was computed from a shortened text, with the recorded one, if there is one.
 // It keeps g's values as far as both titles agree.
-func (g Group) withTitle(title string) Group {
-	if title == "" || g.Exact {
+func (g Group) withTitle(recorded string) Group {
+	if recorded == "" || g.Exact {
 		return g
 	}
 	// The recorded title may begin further into g's, because a summary of release be28898d lacks the HTTP status.
-	start := max(strings.Index(g.Title, before(title, "#")), 0)
+	recordedStart := max(strings.Index(g.Title, before(recorded, "#")), 0)
 	var values []Value
 	for _, v := range g.Values {
-		if v.At >= start && strings.HasPrefix(title, g.Title[start:v.At+1]) {
-			values = append(values, Value{At: v.At - start, Text: v.Text})
+		// A value stays if both titles are the same up to its #.
+		if v.At >= recordedStart && strings.HasPrefix(recorded, g.Title[recordedStart:v.At+1]) {
+			values = append(values, Value{At: v.At - recordedStart, Text: v.Text})
 		}
 	}
-	return Group{ID: hash(titleDomain + title), Title: title, Values: values}
+	return Group{ID: hash(titleDomain + recorded), Title: recorded, Values: values}
 }

@@ -26,22 +26,22 @@ var (
 )
 
 // withoutFirstRecord replaces the fields of the first Java record and of the first object in braces, if they are data.
-func withoutFirstRecord(line string) string { return withoutObject(withoutJavaRecord(line)) }
+func withoutFirstRecord(line string) string { return withoutFirstObject(withoutFirstJavaRecord(line)) }
 
 // javaRecord matches an object as Lombok, Kotlin and Java's records print it, such as Parcel(to=Anna Berg, paid=false)
 // or Parcel[id=1]. It captures the class and the fields, and allows one level of nesting. The values have no quotes.
 var javaRecord = regexp.MustCompile(`\b([A-Z]\w*)[(\[](\w+=(?:[^()\[\]'"]|[(\[][^()\[\]'"]*[)\]])*)[)\]]`)
 
-func withoutJavaRecord(line string) string {
+func withoutFirstJavaRecord(line string) string {
 	if !strings.Contains(line, "=") {
 		return line
 	}
-	at := javaRecord.FindStringSubmatchIndex(cut(line, maxJoined))
-	if at == nil {
+	bounds := javaRecord.FindStringSubmatchIndex(cut(line, maxSearchedBytes))
+	if bounds == nil {
 		return line
 	}
-	nameStart, nameEnd, fieldsStart, fieldsEnd := at[2], at[3], at[4], at[5]
-	if !strings.HasSuffix(line[:nameStart], " ") || !hasOwnWords(line[:nameEnd]) {
+	nameStart, nameEnd, fieldsStart, fieldsEnd := bounds[2], bounds[3], bounds[4], bounds[5]
+	if !strings.HasSuffix(line[:nameStart], " ") || !hasMessageWords(line[:nameEnd]) {
 		return line
 	}
 	// The tests for objects expect braces. The class's name, such as BankError, is tested as if it were a key.
@@ -55,26 +55,26 @@ func withoutJavaRecord(line string) string {
 
 // hasDataFields reports whether an object in braces has at least two keys, and no sign of a report.
 func hasDataFields(object string) bool {
-	return len(objectKey.FindAllString(object, 2)) == 2 && !reportKey.MatchString(object) && !isComplaint(object)
+	return len(objectKey.FindAllString(object, 2)) == 2 && !reportKey.MatchString(object) && !isValidatorMessage(object)
 }
 
-// withoutObject replaces the first object in braces with "{…}", if it is data and the error has words of its own.
-func withoutObject(line string) string {
+// withoutFirstObject replaces the first object in braces with "{…}", if it is data and the error has words of its own.
+func withoutFirstObject(line string) string {
 	start := strings.IndexByte(line, '{')
-	if start < 0 || !hasOwnWords(line[:start]) {
+	if start < 0 || !hasMessageWords(line[:start]) {
 		return line
 	}
 	object := line[start : start+objectLength(line[start:])]
-	head := cut(object, maxJoined)
+	head := cut(object, maxSearchedBytes)
 	if !hasDataFields(head) || !dataValue.MatchString(head) {
 		return line
 	}
 	return line[:start] + "{…}" + line[start+len(object):]
 }
 
-// hasOwnWords reports whether head, the text before an object, has at least two words besides an error's type or an
+// hasMessageWords reports whether head, the text before an object, has at least two words besides an error's type or an
 // HTTP status. If it does not, the object itself is the error's message, and must stay.
-func hasOwnWords(head string) bool {
+func hasMessageWords(head string) bool {
 	if isErrorLine(head) || strings.HasPrefix(head, "HTTP ") {
 		head = after(head, ": ")
 	}
@@ -106,9 +106,9 @@ func objectLength(text string) int {
 }
 
 var (
-	recordName = regexp.MustCompile(`^[A-Z](?:\w*[a-z]\w*)?$`)                        // a class such as Parcel, but not VALUES
-	firstField = regexp.MustCompile(`^.\w+=`)                                         // a bracket and a field, such as "(id="
-	loneNumber = regexp.MustCompile(`^\{["']?[A-Za-z_][\w.-]*["']?[:=] ?-?[\d.]+\}$`) // such as {maple=-1}
+	recordName        = regexp.MustCompile(`^[A-Z](?:\w*[a-z]\w*)?$`)                        // such as Parcel, but not VALUES
+	startsWithField   = regexp.MustCompile(`^.\w+=`)                                         // such as "(id="
+	singleNumberEntry = regexp.MustCompile(`^\{["']?[A-Za-z_][\w.-]*["']?[:=] ?-?[\d.]+\}$`) // such as {maple=-1}
 
 	// A class with such a name or such a field says what has failed or where, and is no data. Examples are
 	// BankError(id=7, kind=frozen) and HTTPConnectionPool(host='bank', port=80).
@@ -124,14 +124,14 @@ func withoutAllRecords(line string) string {
 	return rewriteBrackets(line, func(head, brackets, tail string) string {
 		name := afterLast(head, " ([{<=,.$:'\"") // the word directly before the bracket
 		head = cut(head, maxTitle)
-		isNamed := firstField.MatchString(brackets) && recordName.MatchString(name)
+		isClassWithFields := startsWithField.MatchString(brackets) && recordName.MatchString(name)
 		switch {
-		case isNamed && isRecord(name, brackets) && saysMoreThanRecord(head, tail):
-			closing := strings.IndexByte("([{", brackets[0])
-			return brackets[:1] + "…" + ")]}"[closing:closing+1]
+		case isClassWithFields && isDataRecord(name, brackets) && saysMoreThanRecord(head, tail):
+			bracketKind := strings.IndexByte("([{", brackets[0])
+			return brackets[:1] + "…" + ")]}"[bracketKind:bracketKind+1]
 		case brackets[0] != '{':
 			return "" // search inside these brackets
-		case isDataObject(cut(brackets, maxJoined)) && hasOwnWords(strings.TrimRight(head, "([")):
+		case isDataObject(cut(brackets, maxSearchedBytes)) && hasMessageWords(strings.TrimRight(head, "([")):
 			return "{…}"
 		}
 		return brackets // keep a report whole, with the objects inside it
@@ -141,17 +141,17 @@ func withoutAllRecords(line string) string {
 // saysMoreThanRecord reports whether an error with this text before and after a record still says something without
 // the record's fields: it has words of its own, or the record seems to be an item of a list.
 func saysMoreThanRecord(head, tail string) bool {
-	return hasOwnWords(head+tail) || strings.Contains(after(head, ": "), "[")
+	return hasMessageWords(head+tail) || strings.Contains(after(head, ": "), "[")
 }
 
-// isRecord reports whether a class with these fields is data: it has at least two, and no sign of a report.
-func isRecord(name, fields string) bool {
-	return strings.Count(fields, "=") > 1 && !reportName.MatchString(name) && !reportField.MatchString(cut(fields, maxJoined))
+// isDataRecord reports whether a class with these fields is data: it has at least two, and no sign of a report.
+func isDataRecord(name, fields string) bool {
+	return strings.Count(fields, "=") > 1 && !reportName.MatchString(name) && !reportField.MatchString(cut(fields, maxSearchedBytes))
 }
 
 // isDataObject reports whether an object in braces is data, and not a report of the failure.
 func isDataObject(object string) bool {
-	if loneNumber.MatchString(object) { // a map that happens to have one entry
+	if singleNumberEntry.MatchString(object) { // a map that happens to have one entry
 		return !reportKey.MatchString(object) && !strings.Contains(object, "status")
 	}
 	return hasDataFields(object) && dataValue.MatchString(object)

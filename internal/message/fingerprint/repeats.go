@@ -39,11 +39,11 @@ func withoutRepeats(line string) string {
 	if !containsAny(line, itemSeparators...) {
 		return line
 	}
-	return foldRepeats(line, 0).text
+	return dropRepeats(line, 0).text
 }
 
-// foldRepeats returns text without its repeats, as one token. depth counts the brackets around it.
-func foldRepeats(text string, depth int) token {
+// dropRepeats returns text without its repeats, as one token. depth counts the brackets around it.
+func dropRepeats(text string, depth int) token {
 	rest := make(tokens, 0, len(text)/2+1)
 	for at := 0; at < len(text); {
 		t, n := readToken(text, at, depth)
@@ -75,22 +75,22 @@ func readToken(text string, at, depth int) (token, int) {
 	}
 	if strings.IndexByte("([{", rest[0]) >= 0 && depth < maxListDepth {
 		n := bracketLength(rest)
-		inner := foldRepeats(rest[1:n], depth+1)
+		inner := dropRepeats(rest[1:n], depth+1)
 		return token{text: rest[:1] + inner.text, shape: rest[:1] + inner.shape}, n
 	}
 	if n := quoteLength(text, at); n > 0 {
 		return token{text: rest[:n], shape: "#"}, n
 	}
-	n := valueLength(rest)
+	n := wordOrNumberLength(rest)
 	if strings.ContainsAny(rest[:n], "0123456789@") {
 		return token{text: rest[:n], shape: "#"}, n
 	}
 	return token{text: rest[:n], shape: rest[:n]}, n
 }
 
-// valueLength returns the length of the word with which text begins, and at least 1. A mail address counts as one word,
-// as does a number with its sign and fraction.
-func valueLength(text string) int {
+// wordOrNumberLength returns the length of the word with which text begins, and at least 1. A mail address counts as
+// one word, as does a number with its sign and fraction.
+func wordOrNumberLength(text string) int {
 	n := 0
 	for n < len(text) && (isWordByte(text[n]) || connectsWords(text[n:])) {
 		n++
@@ -111,7 +111,7 @@ func repeatedLength(kept, next tokens) int {
 		if !slices.EqualFunc(last, next[:n], func(a, b token) bool { return a.shape == b.shape }) {
 			continue
 		}
-		if last.isItem() && last.title() == next[:n].title() {
+		if last.hasValueAndText() && last.title() == next[:n].title() {
 			return n
 		}
 		break
@@ -119,9 +119,9 @@ func repeatedLength(kept, next tokens) int {
 	return 0
 }
 
-// isItem reports whether the tokens have a value and also something else. A list of bare values needs no folding,
-// because the scanner masks it with one #.
-func (all tokens) isItem() bool {
+// hasValueAndText reports whether the tokens have a value and also something else. A list of bare values needs no
+// folding, because the scanner masks it with one #.
+func (all tokens) hasValueAndText() bool {
 	hasValue := func(t token) bool { return strings.ContainsAny(t.shape, "#?…") } // ? is a parameter in SQL
 	hasMore := func(t token) bool { return strings.Trim(t.shape, "#"+separators) != "" }
 	return slices.ContainsFunc(all, hasValue) && slices.ContainsFunc(all, hasMore)

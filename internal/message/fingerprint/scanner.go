@@ -25,14 +25,14 @@ type scanner struct {
 	pos int    // the next byte to read
 	out []byte // the title so far
 
-	// previousWord and lastWord are the last two words without digits. They decide whether a number or a quoted text
+	// wordBeforeLast and lastWord are the last two words without digits. They decide whether a number or a quoted text
 	// after them is kept.
-	previousWord, lastWord string
-	lastWordEnd            int // the position after lastWord
+	wordBeforeLast, lastWord string
+	lastWordEnd              int // the position after lastWord
 
-	// closingQuote is the index of the quote that ends the latest quoted text which was kept, or -1. Until pos gets
+	// keptQuoteEnd is the index of the quote that ends the latest quoted text which was kept, or -1. Until pos gets
 	// there, the scanner is inside that text.
-	closingQuote int
+	keptQuoteEnd int
 
 	// These choose the version of the rules (see versions.go). With none set, it scans as the second and third do.
 	firstRulesOnly   bool // leaves out later rules, such as those for dates and for Chinese
@@ -45,7 +45,7 @@ type scanner struct {
 // scan returns the title. It also turns each run of white space into one space.
 func (s *scanner) scan() string {
 	s.out = make([]byte, 0, min(len(s.in), maxTitle)+utf8.UTFMax)
-	s.closingQuote = -1
+	s.keptQuoteEnd = -1
 	for s.pos < len(s.in) && len(s.out) < maxTitle {
 		switch c := s.in[s.pos]; {
 		case c >= utf8.RuneSelf && s.atWide():
@@ -76,6 +76,7 @@ func truncatedLength(title []byte) int {
 	return n
 }
 
+// copy consumes the next n bytes, and writes them to the title unchanged.
 func (s *scanner) copy(n int) {
 	s.out = append(s.out, s.in[s.pos:s.pos+n]...)
 	s.pos += n
@@ -143,17 +144,17 @@ func (s *scanner) readWord() {
 	}
 	word := s.in[s.pos : s.pos+n]
 	switch {
-	case !s.firstRulesOnly && s.isKnownValue(word, rest):
+	case !s.firstRulesOnly && s.isDateUnitFlagOrClientPort(word, rest):
 		s.mask(n)
 	case !s.firstRulesOnly && isStatusBeforeText(word, rest):
 		s.copy(n)
 	case strings.ContainsAny(word, "0123456789"):
 		s.readNumber(word)
-	case s.endsTime(word, rest), isHexWithoutDigits(word):
+	case s.isTimeSuffix(word, rest), isHexWithoutDigits(word):
 		s.mask(n)
 	default:
 		s.copy(n)
-		s.previousWord = s.lastWord
+		s.wordBeforeLast = s.lastWord
 		s.lastWord = word
 		s.lastWordEnd = s.pos
 	}

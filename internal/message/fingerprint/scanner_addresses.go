@@ -9,11 +9,11 @@ import "strings"
 // host's labels that have a digit. https://u:pw@db1.shop.example:8443/orders/7 becomes //#.shop.example:8443/.
 func (s *scanner) readURL(schemeLength int) {
 	s.pos += schemeLength
-	end := s.urlLength()
-	if end < 0 {
-		end = len(s.in) - s.pos
+	length := s.urlLength()
+	if length < 0 {
+		length = len(s.in) - s.pos
 	}
-	url := strings.TrimRight(s.in[s.pos:s.pos+end], ".,:;") // punctuation of the sentence
+	url := strings.TrimRight(s.in[s.pos:s.pos+length], ".,:;") // punctuation of the sentence
 	host, _, _ := strings.Cut(url, "/")
 	host, _, _ = strings.Cut(host, "?")
 	host = host[strings.LastIndexByte(host, '@')+1:]
@@ -32,7 +32,7 @@ func (s *scanner) readURL(schemeLength int) {
 		s.out = append(append(s.out, ':'), port...)
 	}
 	s.out = append(s.out, '/')
-	s.out = append(s.out, s.missingResource(url)...)
+	s.out = append(s.out, s.notFoundCollection(url)...)
 	s.pos += len(url)
 }
 
@@ -52,10 +52,10 @@ func (s *scanner) urlLength() int {
 	return -1
 }
 
-// missingResource returns what kind of thing a URL names, if the error says "Not Found". That is "customers/" for
+// notFoundCollection returns what kind of thing a URL names, if the error says "Not Found". That is "customers/" for
 // host/v1/customers/42: the first directory that looks like a plural. It keeps a missing customer and a missing product
 // in different groups.
-func (s *scanner) missingResource(url string) string {
+func (s *scanner) notFoundCollection(url string) string {
 	if s.firstRulesOnly || !strings.Contains(s.in, "Not Found") {
 		return ""
 	}
@@ -121,7 +121,7 @@ const firstClientPort = "32768"
 // readPort reads the colon and the port after an address. It keeps a server's port, which says which service did not
 // answer. It drops a client's, which differs between connections.
 func (s *scanner) readPort(port string) {
-	if len(port) < len(firstClientPort) || port < firstClientPort {
+	if len(port) < len(firstClientPort) || port < firstClientPort { // a server's port
 		s.copy(1 + len(port))
 		return
 	}
@@ -134,5 +134,5 @@ func (s *scanner) isClientPort(word string) bool {
 		return false
 	}
 	inClientRange := len(word) == len(firstClientPort) && word >= firstClientPort
-	return inClientRange || s.previousWord == "from"
+	return inClientRange || s.wordBeforeLast == "from"
 }

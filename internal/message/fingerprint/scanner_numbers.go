@@ -33,7 +33,7 @@ func (s *scanner) readNumber(word string) {
 		n += 1 + len(next)
 	}
 	s.mask(n)
-	if s.pos < len(s.in) && s.in[s.pos] == '%' {
+	if s.pos < len(s.in) && s.in[s.pos] == '%' { // the # covers a percent sign too
 		s.pos++
 	}
 }
@@ -51,7 +51,8 @@ func (s *scanner) atNumberSign() bool {
 // isErrorCode reports whether a word with a digit says what went wrong, and is not a value from the message. Mostly the
 // words before it decide.
 func (s *scanner) isErrorCode(word string) bool {
-	last, beforeLast := s.adjacentWord(), strings.ToLower(s.previousWord)
+	last, beforeLast := s.adjacentWord(), strings.ToLower(s.wordBeforeLast)
+	// s.in[s.lastWordEnd] is the byte after the last word. It exists, because word comes later.
 	inJSONCode := last == "code" && s.in[s.lastWordEnd] == '"' // "code":"E42"
 	switch {
 	case strings.HasPrefix(word, "ORA-"), inJSONCode && len(word) <= 8:
@@ -94,6 +95,6 @@ func isShortName(word string) bool {
 		return false
 	}
 	ending := rest[1:]
-	isNoLetter := func(r rune) bool { return r < 'A' || r > 'z' || r == '_' }
+	isNoLetter := func(r rune) bool { return r < 'A' || r > 'z' || r == '_' } // a word has no other byte between Z and a
 	return len(ending) <= 2 && !strings.ContainsFunc(ending, isNoLetter)
 }

@@ -20,21 +20,21 @@ func (s *scanner) opensQuote(c byte) bool {
 // readQuote handles the quote at the current position. It masks the whole quoted text, or copies only the quote, so
 // that the scan goes on inside.
 func (s *scanner) readQuote(quote byte) {
-	if s.pos == s.closingQuote { // the end of a text that was kept
+	if s.pos == s.keptQuoteEnd { // the end of a text that was kept
 		s.copy(1)
 		return
 	}
 	limit := len(s.in)
-	inKeptQuote := s.closingQuote > s.pos
+	inKeptQuote := s.keptQuoteEnd > s.pos
 	if inKeptQuote {
-		limit = s.closingQuote
+		limit = s.keptQuoteEnd
 	}
 	length := s.closingQuoteIndex(s.in[s.pos+1:limit], quote)
 	switch {
 	case length < 0: // it is not closed
 		s.copy(1)
 	case !inKeptQuote && s.scansInsideQuote(length):
-		s.closingQuote = s.pos + 1 + length
+		s.keptQuoteEnd = s.pos + 1 + length
 		s.copy(1)
 	default:
 		s.mask(length + 2) // with both quotes
@@ -44,7 +44,7 @@ func (s *scanner) readQuote(quote byte) {
 // scansInsideQuote reports whether the quoted text of n bytes at the current position is scanned like other text,
 // instead of being masked as a whole.
 func (s *scanner) scansInsideQuote(n int) bool {
-	if s.keepsQuote(n) || s.atQuotedPath() || s.isJSONKey(n) {
+	if s.contextKeepsQuote(n) || s.atQuotedPath() || s.isJSONKey(n) {
 		return true
 	}
 	return strings.Contains(s.in[s.pos:s.pos+n], "://") // a URL, whose host is kept
@@ -66,8 +66,8 @@ func (s *scanner) closingQuoteIndex(text string, quote byte) int {
 	return -1
 }
 
-// keepsQuote reports whether the words around the quoted text of n bytes show that it is no value.
-func (s *scanner) keepsQuote(n int) bool {
+// contextKeepsQuote reports whether the words around the quoted text of n bytes show that it is no value.
+func (s *scanner) contextKeepsQuote(n int) bool {
 	if s.firstRulesOnly {
 		return s.lastWordKeepsQuote()
 	}
@@ -81,10 +81,10 @@ func (s *scanner) keepsQuote(n int) bool {
 	case hasAnyPrefix(rest, " is required", " is a required", " is null", " is undefined",
 		" must ", " tag", " argument", " field", " claim"):
 		return true // the name of a field
-	case strings.HasSuffix(s.in[:s.pos], "[") && isComplaint(quoted), strings.HasSuffix(s.in[:s.pos], "at path "):
+	case strings.HasSuffix(s.in[:s.pos], "[") && isValidatorMessage(quoted), strings.HasSuffix(s.in[:s.pos], "at path "):
 		return true // a validator's message in a list, or the path of a field
 	}
-	if s.lastWordKeepsQuote() || keepQuoteAlsoAfter[s.adjacentWord()] || s.afterWideFieldWord() {
+	if s.lastWordKeepsQuote() || keepQuoteAfterSinceSecondRules[s.adjacentWord()] || s.afterCJKWordForField() {
 		return true
 	}
 	return s.sinceFourthRules && s.quotesProgramName(quoted, rest)
@@ -96,9 +96,9 @@ func (s *scanner) lastWordKeepsQuote() bool {
 	word := strings.TrimSuffix(s.adjacentWord(), "s") // a plural counts too
 	switch word {
 	case "name": // Python's "NameError: name 'vat' is not defined"
-		return s.previousWord == "NameError"
+		return s.wordBeforeLast == "NameError"
 	case "named": // Python's "No module named 'stripe'"
-		return s.previousWord == "module"
+		return s.wordBeforeLast == "module"
 	}
 	return strings.HasSuffix(word, "error") || strings.HasSuffix(word, "exception") || keepQuoteAfter[word]
 }
@@ -108,8 +108,8 @@ var keepQuoteAfter = wordSet(`attribute column constraint exchange field functio
 	module parameter property queue reading relation schema stream table topic type variable
 	code desc description detail error_description error_message errormessage exceptionmessage message msg reason title`)
 
-// keepQuoteAlsoAfter are more such words, which the first version of the rules lacks.
-var keepQuoteAlsoAfter = wordSet("argument because class claim element enum model procedure")
+// keepQuoteAfterSinceSecondRules are more such words, which the first version of the rules lacks.
+var keepQuoteAfterSinceSecondRules = wordSet("argument because class claim element enum model procedure")
 
 // isJSONKey reports whether the quoted text of n bytes at the current position is a key in an object.
 func (s *scanner) isJSONKey(n int) bool {
@@ -123,8 +123,8 @@ func (s *scanner) atQuotedPath() bool {
 	return s.keepsPaths && hasAnyPrefix(s.in[s.pos+1:], "$.", "$[")
 }
 
-// isComplaint reports whether a text reads like a validator's message, such as "must be positive".
-func isComplaint(text string) bool {
+// isValidatorMessage reports whether a text reads like a validator's message, such as "must be positive".
+func isValidatorMessage(text string) bool {
 	return strings.Contains(text, " ") && containsAny(strings.ToLower(text),
 		"must ", "should ", "valid", "required", "not ", "unknown ", " than ", "blank")
 }

@@ -11,10 +11,10 @@ var (
 	unitWords = wordSet("AM PM CET CEST EST EDT CST CDT MST MDT PST PDT BST IST JST B KB MB GB TB KiB MiB GiB")
 )
 
-// isKnownValue recognises values that the other rules would keep: those of this file, and a client's port. rest is the
-// text after word.
-func (s *scanner) isKnownValue(word, rest string) bool {
-	return s.isDateOrUnit(word, rest) || s.isFlagInObject(word) || s.isClientPort(word)
+// isDateUnitFlagOrClientPort recognises values that the other rules would keep: those of this file, and a client's
+// port. rest is the text after word.
+func (s *scanner) isDateUnitFlagOrClientPort(word, rest string) bool {
+	return s.isDateOrUnit(word, rest) || s.isBooleanInObject(word) || s.isClientPort(word)
 }
 
 // isDateOrUnit recognises a day or a month next to the rest of a date, and a unit or a time zone after a masked number.
@@ -28,8 +28,8 @@ func (s *scanner) isDateOrUnit(word, rest string) bool {
 	return unitWords[word] && s.afterPlaceholder()
 }
 
-// isFlagInObject recognises a boolean in an object that the error quotes.
-func (s *scanner) isFlagInObject(word string) bool {
+// isBooleanInObject recognises a boolean in an object that the error quotes.
+func (s *scanner) isBooleanInObject(word string) bool {
 	switch word {
 	case "true", "false", "True", "False":
 		return strings.Contains(s.in[:s.pos], "{")
@@ -43,8 +43,9 @@ func continuesDate(rest string) bool {
 	return rest != "" && (isDigit(rest[0]) || dateWords[rest[:wordLength(rest)]])
 }
 
-// endsTime reports whether word belongs to the time before it: its zone, or the monotonic clock "m=+0.01" that Go prints.
-func (s *scanner) endsTime(word, rest string) bool {
+// isTimeSuffix reports whether word belongs to the time before it: its zone, or the monotonic clock "m=+0.01" that Go
+// prints.
+func (s *scanner) isTimeSuffix(word, rest string) bool {
 	isMonotonicClock := word == "m" && strings.HasPrefix(rest, "=+")
 	return (word == "UTC" || word == "GMT" || isMonotonicClock) && s.afterPlaceholder()
 }

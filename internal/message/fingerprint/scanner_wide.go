@@ -54,7 +54,7 @@ func (s *scanner) readWide() {
 	end := strings.Index(rest, closing)
 	opensQuote := end > 0
 	switch {
-	case opensQuote && !s.lastWordKeepsQuote() && !s.afterWideFieldWord():
+	case opensQuote && !s.lastWordKeepsQuote() && !s.afterCJKWordForField(): // a quoted value, not a field's name
 		s.mask(end + len(closing))
 	case unicode.IsDigit(r):
 		s.mask(n)
@@ -63,9 +63,9 @@ func (s *scanner) readWide() {
 	}
 }
 
-// afterWideFieldWord reports whether a Chinese or Japanese word such as "field", "parameter" or "column" comes just
+// afterCJKWordForField reports whether a Chinese or Japanese word such as "field", "parameter" or "column" comes just
 // before the current position.
-func (s *scanner) afterWideFieldWord() bool {
+func (s *scanner) afterCJKWordForField() bool {
 	for _, word := range []string{"字段", "参数", "属性", "フィールド", "項目", "カラム"} {
 		if strings.HasSuffix(strings.TrimSuffix(s.in[:s.pos], " "), word) {
 			return true

@@ -20,7 +20,7 @@ const (
 // keeps the first.
 func sortedSet(parts []string) (set []string) {
 	byKey := map[string]string{}
-	for _, part := range slices.Backward(parts) {
+	for _, part := range slices.Backward(parts) { // backwards, so that the first overwrites the later ones
 		byKey[masked(part)] = strings.TrimSpace(part)
 	}
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
@@ -66,7 +66,7 @@ func withSentencesOnce(line string) string {
 	seen := map[string]bool{}
 	var kept []string
 	for _, sentence := range sentences {
-		if key := masked(sentence); !seen[key] || !strings.Contains(sentence, " ") { // one word is no sentence
+		if key := masked(sentence); !seen[key] || !strings.Contains(sentence, " ") { // a single word is no sentence, so it always stays
 			seen[key] = true
 			kept = append(kept, sentence)
 		}
@@ -102,7 +102,7 @@ func (r *listReader) read(closing byte, depth int) string {
 	var commas, semicolons []int // indexes in out
 	for r.pos < len(r.in) && (depth == 0 || r.in[r.pos] != closing) {
 		c := r.in[r.pos]
-		n := 1 + r.quotedLength()
+		n := 1 + r.restOfQuoteLength() // one byte, or a whole quoted text, whose commas separate nothing
 		out.WriteString(r.in[r.pos : r.pos+n])
 		r.pos += n
 		switch bracket := strings.IndexByte("[{(", c); {
@@ -124,12 +124,12 @@ func (r *listReader) read(closing byte, depth int) string {
 	return asSet(out.String(), commas, closing)
 }
 
-// quotedLength returns how many bytes follow an opening quote at the current position, up to and with the closing one.
-// Elsewhere it returns 0.
-func (r *listReader) quotedLength() int {
+// restOfQuoteLength returns how many bytes follow an opening quote at the current position, up to and with the closing
+// one. Elsewhere it returns 0.
+func (r *listReader) restOfQuoteLength() int {
 	s := scanner{in: r.in, pos: r.pos}
 	if c := r.in[r.pos]; s.opensQuote(c) {
-		return s.closingQuoteIndex(cut(r.in[r.pos+1:], maxJoined), c) + 1
+		return s.closingQuoteIndex(cut(r.in[r.pos+1:], maxSearchedBytes), c) + 1
 	}
 	return 0
 }
@@ -150,7 +150,7 @@ func asSet(text string, separatorIndexes []int, closing byte) string {
 	if closing == noBracket {
 		heading, items[0] = cutHeading(items[0], items[1])
 	}
-	if !areAlike(items, closing) {
+	if !formList(items, closing) {
 		return text
 	}
 	set := sortedSet(items)
@@ -170,9 +170,9 @@ func cutHeading(first, second string) (heading, item string) {
 	return strings.Join(parts[:n], ""), strings.Join(parts[n:], "")
 }
 
-// areAlike reports whether items form a list, as opposed to a sentence with commas, the arguments of a call, or the
+// formList reports whether items form a list, as opposed to a sentence with commas, the arguments of a call, or the
 // fields of a record. closing is the bracket after them.
-func areAlike(items []string, closing byte) bool {
+func formList(items []string, closing byte) bool {
 	all := func(is func(string) bool) bool {
 		return !slices.ContainsFunc(items, func(item string) bool { return !is(strings.TrimSpace(item)) })
 	}
@@ -184,7 +184,7 @@ func areAlike(items []string, closing byte) bool {
 	case !all(func(item string) bool { return strings.Contains(item, " ") }): // single words, as in a call's arguments
 		return false
 	}
-	if all(isComplaint) || all(isLabelledPhrase) {
+	if all(isValidatorMessage) || all(isLabelledPhrase) {
 		return true
 	}
 	someRepeat := len(sortedSet(items)) < len(items)
@@ -198,7 +198,7 @@ func isUnlabelled(item string) bool {
 
 // isFieldWithProblems reports whether a member of an object may be from a validator's report, as 'sku': ['Not valid.'] is.
 func isFieldWithProblems(item string) bool {
-	return strings.HasSuffix(item, "]") || strings.HasSuffix(item, "}") || isComplaint(item)
+	return strings.HasSuffix(item, "]") || strings.HasSuffix(item, "}") || isValidatorMessage(item)
 }
 
 // isLabelledPhrase recognises "city: too long".

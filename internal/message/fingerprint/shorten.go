@@ -22,9 +22,9 @@ func Shorten(text string, n int) string {
 	if len(text) <= n {
 		return text
 	}
-	head := cut(text, max(n, 0))
+	plainCut := cut(text, max(n, 0))
 	if isOneLine(text) {
-		return head
+		return plainCut
 	}
 	whole := validText(keepEnds(text, MaxRead, cutMark))
 	body, recorded := cutRecordedTitles(whole)
@@ -33,19 +33,19 @@ func Shorten(text string, n int) string {
 	trace := rankTrace(body)
 	switch {
 	case trace == nil:
-		return head
+		return plainCut
 	case n-len(prefix) < minFolded:
-		return cut(prefix+readCurrent(body).readable().summary(maxTitle), max(n, 0))
+		return cut(prefix+readCause(body).withSQLUnsorted().summary(maxTitle), max(n, 0))
 	}
 	// The releases with the first two versions of the rules cut off an error's end, and grouped what was left. So their
 	// titles must come from that part. A text that was shortened before already gives those titles as a whole.
-	textOfOldReleases := validText(head)
-	wasShortenedBefore := recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames)
+	textForFirstTwoRules := validText(plainCut)
+	wasShortenedBefore := recorded != (recordedTitles{}) || strings.Contains(body, foldedFramesMark)
 	if wasShortenedBefore {
-		textOfOldReleases = whole
+		textForFirstTwoRules = whole
 	}
-	titles := titlesOf(textOfOldReleases, textOfOldReleases, whole)
-	return prefix + keepingGroups(prefix, titles, n-len(prefix), trace.foldBytes)
+	titles := titlesOf(textForFirstTwoRules, textForFirstTwoRules, whole)
+	return prefix + shortenKeepingGroups(prefix, titles, n-len(prefix), trace.foldBytes)
 }
 
 // ShortenOutput is like [Shorten], for the output of a user's program or service. The caller will put the result after
@@ -60,26 +60,26 @@ func ShortenOutput(prefix, text string, n int) string {
 	if trace := rankTrace(text); trace != nil {
 		shorten = trace.foldBytes
 	}
-	return keepingGroups(prefix, titles, n, shorten)
+	return shortenKeepingGroups(prefix, titles, n, shorten)
 }
 
 // titlesOf returns the title under each version of the rules. The first two versions each get their own text, because
-// their releases cut errors differently. The later ones get current.
-func titlesOf(first, second, current string) recordedTitles {
-	r := Read(current)
+// their releases cut errors differently. The later ones share a text.
+func titlesOf(textForFirst, textForSecond, textForLater string) recordedTitles {
+	r := Read(textForLater)
 	return recordedTitles{
-		firstRules:   ByRules(firstRules, first).Title,
-		secondRules:  ByRules(secondRules, second).Title,
+		firstRules:   ByRules(firstRules, textForFirst).Title,
+		secondRules:  ByRules(secondRules, textForSecond).Title,
 		thirdRules:   r.Group(thirdRules).Title,
 		fourthRules:  r.Group(fourthRules).Title,
 		CurrentRules: r.Group(CurrentRules).Title,
 	}
 }
 
-// keepingGroups calls shorten, and appends each of titles that the shortened text no longer gives, as far as there is
-// room. The result has at most n bytes. The appended lines take room from the text, which may then lose another title.
-// So it repeats until nothing changes.
-func keepingGroups(prefix string, titles recordedTitles, n int, shorten func(n int) string) string {
+// shortenKeepingGroups calls shorten, and appends each of titles that the shortened text no longer gives, as far as
+// there is room. The result has at most n bytes. The appended lines take room from the text, which may then lose
+// another title. So it repeats until nothing changes.
+func shortenKeepingGroups(prefix string, titles recordedTitles, n int, shorten func(n int) string) string {
 	var recorded recordedTitles
 	for {
 		lines := recorded.String()
@@ -116,14 +116,14 @@ func keepEndsAndCause(text string, n int) string {
 	if len(text) > n+maxTail {
 		text = cut(text, n) + lastBytes(text, maxTail)
 	}
-	id := func(text string) string { return groupBy(secondRules, text, nil).ID }
+	idOf := func(text string) string { return groupBy(secondRules, text, nil).ID }
 	ends := keepEnds(text, n, cutMark)
-	group := id(text)
-	if id(ends) == group {
+	originalID := idOf(text)
+	if idOf(ends) == originalID {
 		return ends
 	}
-	middle := cutMark + formerRules.read(text).summary(maxBytesPerError) + cutMark
-	if withCause := keepEnds(text, n, middle); len(withCause) <= n && id(withCause) == group {
+	middle := cutMark + secondVersionRules.read(text).summary(maxBytesPerError) + cutMark
+	if withCause := keepEnds(text, n, middle); len(withCause) <= n && idOf(withCause) == originalID {
 		return withCause
 	}
 	return ends
@@ -167,7 +167,7 @@ func CauseWithin(text string, n int) string {
 	}
 	body, _ := cutRecordedTitles(text)
 	name, body := cutName(body)
-	c := readCurrent(body).readable()
+	c := readCause(body).withSQLUnsorted()
 	if c.place == "" && strings.Contains(text[:n], c.line) {
 		return text
 	}

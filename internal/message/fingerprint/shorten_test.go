@@ -52,7 +52,7 @@ func TestShorten_keeps_the_frames_of_the_application_and_the_groups(t *testing.T
 				{prefix + text, prefix + ShortenOutput(prefix, text, 1900), prefix + text, prefix + keepEndsAndCause(text, 1900)},
 			} {
 				body, _ := cutRecordedTitles(c.short)
-				for _, want := range []string{"too long", "save", "41", "book", "42", foldedFrames} {
+				for _, want := range []string{"too long", "save", "41", "book", "42", foldedFramesMark} {
 					if !strings.Contains(body, want) || !strings.Contains(Excerpt(c.short, 18), want) || len(c.short) > 2048 {
 						t.Fatalf("%s lacks %q, or is too long:\n%s", name, want, c.short)
 					}

@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// labelled returns label+text, or "" if text is empty.
-func labelled(label, text string) string {
+// prefixedIfAny returns label+text, or "" if text is empty.
+func prefixedIfAny(label, text string) string {
 	if text == "" {
 		return ""
 	}
@@ -90,6 +90,7 @@ func wordSet(list string) map[string]bool {
 // isOneLine reports whether text has no line break, not even one that is escaped as in JSON.
 func isOneLine(text string) bool { return !containsAny(text, "\n", `\n`) }
 
+// indented reports whether a line, which must not be empty, begins with a space or a tab.
 func indented(l string) bool { return l[0] == ' ' || l[0] == '\t' }
 
 // withoutMargin removes a line's indentation, which in Python's exception groups includes bars.

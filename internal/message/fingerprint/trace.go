@@ -42,9 +42,9 @@ func (f frames) ofApplication() (own frames) {
 		switch {
 		case len(own) < maxFunctions:
 			own = append(own, e)
-		case own[0].vendor != own[len(own)-1].vendor:
+		case own[0].vendor != own[len(own)-1].vendor: // there are enough, and of more than one vendor
 			return own
-		case e.vendor != own[0].vendor:
+		case e.vendor != own[0].vendor: // the first frame beyond the suspected library
 			return append(own, e)
 		}
 	}
@@ -53,12 +53,12 @@ func (f frames) ofApplication() (own frames) {
 
 // exception is the innermost error of a trace.
 type exception struct {
-	line     string // its type and message
-	report   string // its whole text, which may list a validator's findings
-	outer    string // the line of an error that wraps it
-	context  string // see [libraryContext]
-	frames   frames
-	wrappers []string // the types in which the application has wrapped it
+	line           string // its type and message
+	report         string // its whole text, which may list a validator's findings
+	outer          string // the line of an error that wraps it
+	libraryContext string // what a .NET library's wrapping exception adds to the message
+	frames         frames
+	wrappers       []string // the types in which the application has wrapped it
 }
 
 // codeFaults are the errors that a language's runtime raises for a wrong statement, such as a null pointer.
@@ -83,7 +83,7 @@ func (e exception) needsStatement(source string) bool {
 	if strings.Contains(source, "raise ") { // the author has written this message for this statement
 		return false
 	}
-	return !e.isCodeFault() || hasAnyPrefix(e.line, "TypeError", "IndexError", missingKey)
+	return !e.isCodeFault() || hasAnyPrefix(e.line, "TypeError", "IndexError", missingKeyPrefix)
 }
 
 // place returns where e happened, such as "save (repo.py): db.commit() ← book (pay.py)", and the types in which the
@@ -98,7 +98,7 @@ func (e exception) place() string {
 		name := f.place
 		switch {
 		case i == 0 && e.needsStatement(f.source):
-			name += labelled(": ", cut(f.source, maxStatement))
+			name += prefixedIfAny(": ", cut(f.source, maxStatement))
 		case i > 0 && after(name, " (") == after(own[i-1].place, " ("): // the same file again
 			name = before(name, " (")
 		}
@@ -109,7 +109,7 @@ func (e exception) place() string {
 	}
 	addsNothing := func(wrapper string) bool { return wrapper == "" || wrapper == typeName(e.line) }
 	wrappers := slices.DeleteFunc(sortedSet(e.wrappers), addsNothing)
-	place := strings.Join(names, callerMark) + labelled(wrapperMark, strings.Join(wrappers, ", "))
+	place := strings.Join(names, callerMark) + prefixedIfAny(wrapperMark, strings.Join(wrappers, ", "))
 	return oneLine(place, maxTracedTitle-maxTitle)
 }
 
@@ -119,20 +119,20 @@ var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least)
 
 // cause decides which parts of e go into the title.
 func (e exception) cause() cause {
-	c := readLine(withoutInput(withoutProperties(e.line)), e.report)
+	c := readLine(withInputQuoted(withoutProperties(e.line)), e.report)
 	// "Expected at least 3" states a rule and not a count, so a line with "expected" stays as it is.
 	if containsAny(c.line, " more than ", " over ", " at least ") && !strings.Contains(c.line, "xpected") {
 		c.line = cappedCount.ReplaceAllString(c.line, "$1 $2")
 		c.unsorted = cappedCount.ReplaceAllString(c.unsorted, "$1 $2")
 	}
-	if isSameForAllCallers(c.line) {
+	if isSameForAllCallers(c.line) { // without a place, all callers share one group
 		return c
 	}
 	switch {
 	case !isOutage(c.line):
-		c.outer = e.context
+		c.outer = e.libraryContext
 		c.place = e.place()
-	case address.MatchString(e.outer): // only the outer error says what is down
+	case serverAddress.MatchString(e.outer): // only the outer error says what is down
 		c.outer = e.outer
 	default: // an outage without an address: the outer error and the place are the best clues
 		c.outer = e.outer
@@ -150,7 +150,7 @@ func readTrace(text, line string) cause {
 }
 
 func readException(text, line string) exception {
-	var c cause
+	var c cause // of PHP or Ruby
 	switch {
 	case isPython(text):
 		return readPython(text, line)

@@ -45,8 +45,8 @@ func pythonMembers(text string) (members []string) {
 			continue
 		}
 		// In a shortened text, a member may have lost the line of its error.
-		if text := member.String(); pythonCause("\n"+text) != "" || isErrorLine(before(text, "\n")) {
-			members = append(members, text)
+		if trace := member.String(); pythonCause("\n"+trace) != "" || isErrorLine(before(trace, "\n")) {
+			members = append(members, trace)
 		}
 		member.Reset()
 		if !strings.HasPrefix(line, "+---------------- ") || strings.Contains(line, "...") { // no numbered member follows
@@ -75,10 +75,10 @@ func nodeMembers(text string) (members []string) {
 }
 
 // readAggregate combines the members' causes as a sorted set. How many tasks have failed, and which one first, differs
-// between messages of one cause.
+// between messages of one cause. The place is that of the cause that sorts first. members must not be empty.
 func readAggregate(members []string) cause {
 	byLine := map[string]cause{}
-	for _, text := range members[:min(len(members), maxViolations)] {
+	for _, text := range members[:min(len(members), maxViolations)] { // the same limit as for a validator's report
 		c := readException(text, basicLine(text)).cause()
 		key := masked(c.line)
 		// Of equal errors, keep the one whose place sorts last. That prefers a place with one more caller, which .NET
@@ -88,10 +88,10 @@ func readAggregate(members []string) cause {
 		}
 	}
 	keys := slices.Sorted(maps.Keys(byLine))
-	all := byLine[keys[0]]
+	combined := byLine[keys[0]]
 	for _, key := range keys[1:] {
-		all.line += "; " + byLine[key].line
-		all.unsorted = "" // it has only the first member's line, and must not replace the combined one
+		combined.line += "; " + byLine[key].line
+		combined.unsorted = "" // it has only the first member's line, and must not replace the combined one
 	}
-	return all
+	return combined
 }

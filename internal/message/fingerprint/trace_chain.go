@@ -21,7 +21,7 @@ func readChain(text, line string) exception {
 			e.wrappers = append(e.wrappers, typeName(errorAboveFrames(part)))
 		}
 	}
-	e.context = libraryContext(text, line)
+	e.libraryContext = libraryContext(text, line)
 	// splitChain does not split a chain of .NET. There, the application may have thrown the outermost exception.
 	if at := strings.LastIndex(text, innerEnd); at >= 0 && firstStack(text[at:]).beginInApplication() {
 		e.wrappers = append(e.wrappers, typeName(errorAboveFrames(before(text, " ---> "))))
@@ -43,15 +43,15 @@ var angleQuoted = regexp.MustCompile(` <([^<>"]*)>`)
 // libraryContext returns what a .NET library has added when it wrapped an error of its own, or "". The field that the
 // library was reading, for example, is often named only in that outer exception.
 func libraryContext(text, line string) string {
-	inner, outer, wrapped := strings.Cut(text, innerEnd)
+	upToInnerStack, outerStack, wrapped := strings.Cut(text, innerEnd)
 	if !wrapped {
 		return ""
 	}
-	involvesApplication := len(firstStack(inner).ofApplication()) > 0 || firstStack(outer).beginInApplication()
+	involvesApplication := len(firstStack(upToInnerStack).ofApplication()) > 0 || firstStack(outerStack).beginInApplication()
 	if involvesApplication || isOutage(line) {
 		return ""
 	}
-	outerMessages := inner[:max(strings.LastIndex(inner, " ---> "), 0)]
+	outerMessages := upToInnerStack[:max(strings.LastIndex(upToInnerStack, " ---> "), 0)]
 	wrapper := errorAboveFrames(outerMessages)
 	if strings.Contains(wrapper, "AggregateException") { // it only repeats its members
 		return ""
@@ -90,8 +90,8 @@ func splitChain(text string) []string {
 // outermost. It skips those that only repeat line, the innermost error.
 func outerError(chain []string, line string) (found string) {
 	for _, part := range slices.Backward(chain[:len(chain)-1]) {
-		if address.MatchString(found) {
-			break
+		if serverAddress.MatchString(found) {
+			break // the error of the previous round names an address
 		}
 		if outer := errorAboveFrames(part); !strings.HasSuffix(outer, line) && !strings.Contains(outer, "\n") {
 			found = outer

@@ -16,8 +16,8 @@ func isLibraryFile(file string) bool {
 		hasAnyPrefix(file, "<", "node:", "internal/", "[internal")
 }
 
-// libraryPackages begin the names of libraries' classes on the JVM and in .NET, whose frames show no path that would
-// tell.
+// libraryPackages begin the names of libraries' classes on the JVM and in .NET. Frames there have no path such as
+// node_modules/ by which to recognise a library.
 var libraryPackages = strings.Fields(`java. javax. jakarta. jdk. sun. com.sun. kotlin. kotlinx. scala. clojure. groovy. akka. reactor. feign. okhttp3. okio. retrofit2.
 	org.apache. org.springframework. org.hibernate. org.postgresql. org.h2. org.sqlite. org.mariadb. org.eclipse. org.glassfish. org.jboss. org.jooq. org.json. org.yaml.
 	org.joda. org.bson. org.jsoup. org.mybatis. org.codehaus. com.fasterxml. tools.jackson. com.google. com.mysql. com.mongodb. com.zaxxer. com.rabbitmq. com.amazonaws.
@@ -39,8 +39,8 @@ func placeOf(function, file string) string {
 // nodePlace returns the place of a frame of Node, such as "async Shop.pay (/app/shop.js:2:2)" or "/app/shop.js:2:2". It
 // returns "" if the frame is not the application's.
 func nodePlace(frame string) string {
-	function, file, named := strings.Cut(strings.TrimPrefix(frame, "async "), " (")
-	if !named {
+	function, file, hasFunction := strings.Cut(strings.TrimPrefix(frame, "async "), " (")
+	if !hasFunction {
 		file = function
 		function = ""
 	}

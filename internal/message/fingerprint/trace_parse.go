@@ -13,7 +13,7 @@ const (
 	textLine entryKind = iota
 	applicationFrame
 	libraryFrame
-	filler // within a stack, but no part of the way to the failure: "... 12 more", or the code that recovers from a panic
+	fillerLine // in a stack, but no call on the way to the failure: "... 12 more", or a panic's recovery
 )
 
 // entry is one frame of a trace, or one line of its other text.
@@ -39,7 +39,8 @@ func newFrame(text, place string) entry {
 func parseTrace(text string) []entry {
 	lines := strings.Split(text, "\n")
 	entries := make([]entry, 0, len(lines))
-	traceHasSymbols := slices.ContainsFunc(lines, hasOwnSymbols)
+	// In .NET, this decides whether a frame without a source file counts as a library's.
+	traceHasSymbols := slices.ContainsFunc(lines, hasApplicationSymbols)
 	for len(lines) > 0 {
 		e, n := parseEntry(lines, traceHasSymbols)
 		entries = append(entries, e)
@@ -59,10 +60,10 @@ func parseEntry(lines []string, traceHasSymbols bool) (entry, int) {
 	case isIndented && strings.HasPrefix(content, "at ") && !strings.HasPrefix(content, "at ["): // not Jackson's "at [Source"
 		return parseAtFrame(line, traceHasSymbols), 1
 	case isIndented && hasAnyPrefix(content, "... ", "[Previous line"), strings.HasPrefix(content, "--- End of "):
-		if strings.Contains(content, foldedFrames) { // "... 12 library frames", from an earlier shortening
+		if strings.Contains(content, foldedFramesMark) { // "... 12 library frames", from an earlier shortening
 			return newFrame(line, ""), 1
 		}
-		return entry{kind: filler, text: line}, 1
+		return entry{kind: fillerLine, text: line}, 1
 	case len(lines) > 1 && isGoFile(lines[1]):
 		return parseGoFrame(line, lines[1]), 2
 	}
@@ -100,23 +101,24 @@ var moreLibraryPackages = strings.Fields(`io.undertow. io.javalin. io.ktor. io.d
 	org.thymeleaf. org.attoparser. org.bouncycastle. org.slf4j. org.hsqldb. co.elastic. ch.qos. net.bytebuddy. freemarker. com.datastax. com.nimbusds. com.netflix.
 	com.ctc. com.jayway. com.networknt. com.github.benmanes. Confluent. Google. MySqlConnector. Serilog. Castle. Autofac. Refit. Hangfire.`)
 
-// hasOwnSymbols recognises a .NET frame with a source file of the application, as in "at Pay.Run() in /src/Pay.cs:line
-// 3". Packages come without debug symbols, or with paths below /_/.
-func hasOwnSymbols(line string) bool {
+// hasApplicationSymbols recognises a .NET frame with a source file of the application, as in "at Pay.Run() in
+// /src/Pay.cs:line 3". Packages come without debug symbols, or with paths below /_/.
+func hasApplicationSymbols(line string) bool {
 	return strings.Contains(line, ":line ") && strings.Contains(line, ") in ") && !strings.Contains(line, ") in /_/")
 }
 
 // parseAtFrame parses a frame that begins with "at". The JVM and .NET print "at shop.Pay.run(…)". Node prints "at pay
-// (file)" with a space, or only "at file". traceHasSymbols says whether any frame of the trace passes [hasOwnSymbols].
+// (file)" with a space, or only "at file". traceHasSymbols says whether any frame of the trace passes
+// [hasApplicationSymbols].
 func parseAtFrame(line string, traceHasSymbols bool) entry {
 	frame := strings.TrimRight(strings.TrimPrefix(withoutMargin(line), "at "), " {,")
-	name, _, call := strings.Cut(frame, "(")
-	if !call || strings.Contains(name, " ") {
+	name, _, hasParenthesis := strings.Cut(frame, "(")
+	if !hasParenthesis || strings.Contains(name, " ") {
 		return newFrame(line, nodePlace(frame))
 	}
 	name = afterLast(name, "/")
 	// If some frames of a .NET trace have a source file, those without one are from packages.
-	lacksSymbols := traceHasSymbols && !hasOwnSymbols(line)
+	lacksSymbols := traceHasSymbols && !hasApplicationSymbols(line)
 	generatedClasses := []string{"Proxy$", "_ClientProxy.", "_Subclass."}
 	if lacksSymbols || hasAnyPrefix(name, moreLibraryPackages...) || containsAny(name, generatedClasses...) {
 		return newFrame(line, "")
@@ -149,6 +151,7 @@ func parseGoFrame(call, file string) entry {
 	if strings.Contains(function, " ") && !strings.HasPrefix(function, "created by ") {
 		return entry{text: text} // a sentence, not a function
 	}
+	// A "created by" frame says where the goroutine was started, and is no part of the way to the failure.
 	if strings.HasPrefix(function, "created by ") || moreGoStandard[goRootPackage(function)] || isGoLibrary(function, strings.TrimSpace(file)) {
 		return newFrame(text, "")
 	}
@@ -156,8 +159,8 @@ func parseGoFrame(call, file string) entry {
 	return newFrame(text, before(before(afterLast(function, "/"), ".func"), "-range"))
 }
 
-// markRecovery turns the frame of a Go panic, and those above it, into filler. They belong to the code that has
-// recovered, not to the failure.
+// markRecovery turns the frame of a Go panic, and those above it, into a [fillerLine]. They belong to the code that
+// has recovered, not to the failure.
 func markRecovery(entries []entry) {
 	abovePanic := false
 	for i, e := range slices.Backward(entries) {
@@ -167,7 +170,7 @@ func markRecovery(entries []entry) {
 			abovePanic = true
 		}
 		if abovePanic {
-			entries[i].kind = filler
+			entries[i].kind = fillerLine
 		}
 	}
 }

@@ -21,22 +21,23 @@ func isRuby(text string) bool {
 // Each frame names a function, and the file of its caller. So a function's own file is on the line before: here, run is
 // in Pay.php.
 func readPHP(text, line string) cause {
-	head, frames, _ := strings.Cut(text, "\nStack trace:\n")
+	head, stack, _ := strings.Cut(text, "\nStack trace:\n")
 	c := cause{line: cmp.Or(after(line, "Uncaught "), line)}
-	var file string // the location inside the function that the next frame names
+	var location string // the location inside the function that the next frame names
 	if at := strings.LastIndex(head, " in "); at >= 0 {
-		file = head[at+len(" in "):]
+		location = head[at+len(" in "):]
 		c.line = before(strings.TrimSuffix(c.line, head[at:]), ", called in ")
 	}
-	for l := range strings.Lines(before(frames, "\n\n")) {
-		caller, call, _ := strings.Cut(after(l, " "), ": ")
+	for l := range strings.Lines(before(stack, "\n\n")) {
+		callSite, call, _ := strings.Cut(after(l, " "), ": ")
 		// A built-in function has no file, so the line before has the same location as its caller.
-		builtIn := strings.Replace(strings.TrimSuffix(caller, ")"), "(", ":", 1) == file
-		if file != "" && !isLibraryFile(file) && !builtIn {
-			c.place = placeOf(afterLast(before(call, "("), `\`), before(file, "("))
+		// The heading writes a location as "Pay.php:7", and a frame as "Pay.php(7)".
+		isBuiltIn := strings.Replace(strings.TrimSuffix(callSite, ")"), "(", ":", 1) == location
+		if location != "" && !isLibraryFile(location) && !isBuiltIn {
+			c.place = placeOf(afterLast(before(call, "("), `\`), before(location, "("))
 			break
 		}
-		file = caller
+		location = callSite
 	}
 	return c
 }

@@ -16,19 +16,19 @@ func readPython(text, line string) exception {
 	parts := strings.Split(text, "Traceback (most recent call last):")
 	e := readTraceback(parts[len(parts)-1])
 	for _, part := range slices.Backward(parts[:len(parts)-1]) {
-		raised := e.frames.beginInApplication() && strings.HasPrefix(e.frames[0].source, "raise ")
+		raisedByApplication := e.frames.beginInApplication() && strings.HasPrefix(e.frames[0].source, "raise ")
 		// Python prints "During handling" for any exception in an except block, even one from an unrelated bug.
 		// That exception counts as a wrapper only if it comes from a raise statement of the application.
-		raisedInExcept := raised && strings.Contains(part, "\nDuring handling of the above")
+		raisedInExcept := raisedByApplication && strings.Contains(part, "\nDuring handling of the above")
 		wraps := raisedInExcept || strings.Contains(part, "\nThe above exception was the direct cause")
 		inner := readTraceback(part)
-		if !wraps || inner.line == "" || len(inner.frames.ofApplication()) == 0 {
+		if !wraps || inner.line == "" || len(inner.frames.ofApplication()) == 0 { // the last: a chain within a library
 			break
 		}
 		inner.outer = e.line
 		inner.frames = append(inner.frames, e.frames...)
 		inner.wrappers = e.wrappers
-		if raised {
+		if raisedByApplication {
 			inner.wrappers = append(inner.wrappers, typeName(e.line))
 		}
 		e = inner
@@ -44,6 +44,7 @@ func readPython(text, line string) exception {
 func readTraceback(text string) exception {
 	all := slices.DeleteFunc(parseTrace(text), func(e entry) bool { return !e.isFrame() })
 	slices.Reverse(all) // Python prints the innermost frame last
+	// The line break lets pythonCause find a frame on the very first line.
 	return exception{line: pythonCause("\n" + text), report: text, frames: all}
 }
 
@@ -55,19 +56,19 @@ func withKeyFromData(line, source string) string {
 	name := strings.Trim(key, `'"`)
 	// The statement must look something up, and neither raise the error itself nor spell out the key.
 	if isKey && strings.Contains(source, "[") && !containsAny(source, "raise ", "'"+name+"'", `"`+name+`"`, "{"+name) {
-		return missingKey + key
+		return missingKeyPrefix + key
 	}
 	return line
 }
 
-// missingKey begins a KeyError that [withKeyFromData] has reworded.
-const missingKey = "KeyError: no entry for "
+// missingKeyPrefix begins a KeyError that [withKeyFromData] has reworded.
+const missingKeyPrefix = "KeyError: no entry for "
 
 // RewordedLine returns the [Line] of an error if [withKeyFromData] has reworded it, and otherwise "". A search must
 // also match that line, because lists show it.
 func RewordedLine(text string) string {
 	if strings.Contains(text, "\nKeyError: ") {
-		if line := Line(text); strings.Contains(line, missingKey) {
+		if line := Line(text); strings.Contains(line, missingKeyPrefix) {
 			return line
 		}
 	}

@@ -13,16 +13,16 @@ import (
 // stripSidecarPrefix returns the end of a program's stderr, or the body of an answer with status 500, without the
 // sidecar's words before it. Any other text stays as it is.
 func stripSidecarPrefix(text string) (ownText string, isProgramOutput bool) {
-	var end string
+	var prefixEnd string
 	switch {
 	case strings.HasPrefix(text, "the command "):
-		end = ": "
+		prefixEnd = ": "
 	case strings.HasPrefix(text, "the worker ended ("):
-		end = "): "
+		prefixEnd = "): "
 	default:
 		return strings.TrimPrefix(text, "HTTP 500 Internal Server Error: "), false
 	}
-	if _, output, ok := strings.Cut(text, end); ok {
+	if _, output, ok := strings.Cut(text, prefixEnd); ok {
 		return output, true
 	}
 	return text, true
@@ -40,8 +40,8 @@ func plainTrace(text string) string {
 // its lines. It also starts a new line at each string value, so that the trace's first line stands alone.
 var jsonUnescaper = strings.NewReplacer(`\n","`, "\n", `\n", "`, "\n", `\r`, "", `\n`, "\n", `\t`, "\t", `\"`, `"`, `":"`, "\n")
 
-// fieldName matches the key that begins a line of indented JSON, such as `"error" : `.
-var fieldName = regexp.MustCompile(`^("[^"]*") ?: `)
+// indentedJSONKey matches the key that begins a line of indented JSON, such as `"error" : `.
+var indentedJSONKey = regexp.MustCompile(`^("[^"]*") ?: `)
 
 // compactJSON puts indented JSON on one line. Any other text stays as it is.
 func compactJSON(text string) string {
@@ -55,7 +55,7 @@ func compactJSON(text string) string {
 	}
 	var compact strings.Builder
 	for l := range strings.Lines(text) {
-		compact.WriteString(fieldName.ReplaceAllString(strings.TrimSpace(l), "$1:"))
+		compact.WriteString(indentedJSONKey.ReplaceAllString(strings.TrimSpace(l), "$1:"))
 	}
 	return compact.String()
 }

@@ -33,8 +33,8 @@ var textReports = []textReport{
 	{"reference chain: ", regexp.MustCompile(`reference chain: .*?(\w+\["[^"]*)"\][^"\n]*\)`), regexp.MustCompile(`jackson\S*Exception: ([^:(\n]*)`)},                // Jackson
 }
 
-// first returns the first violation, or "".
-func (r textReport) first(text string) string {
+// firstViolation returns the first violation, or "".
+func (r textReport) firstViolation(text string) string {
 	if !strings.Contains(text, r.mark) {
 		return ""
 	}
@@ -71,7 +71,7 @@ func proseViolations(text string) (found []string) {
 			continue
 		}
 		for _, entry := range reportEntries(text) {
-			if v := r.first(entry); v != "" {
+			if v := r.firstViolation(entry); v != "" {
 				found = append(found, v)
 			}
 		}
@@ -89,7 +89,7 @@ var (
 )
 
 // reportEntries splits a report of pydantic or Spring into small reports with one violation each, because
-// [textReport.first] finds only one. The whole text comes last, for the other formats.
+// [textReport.firstViolation] finds only one. The whole text comes last, for the other formats.
 func reportEntries(text string) (entries []string) {
 	if heading := reportHeading.FindString(text); heading != "" {
 		for _, entry := range indentedEntry.FindAllString(after(text, heading), maxViolations) {
@@ -98,7 +98,7 @@ func reportEntries(text string) (entries []string) {
 		return append(entries, text)
 	}
 	const mark = "Field error in"
-	for _, entry := range strings.SplitN(text, mark, maxViolations)[1:] {
+	for _, entry := range strings.SplitN(text, mark, maxViolations)[1:] { // [0] is the text before the first entry
 		entries = append(entries, mark+entry)
 	}
 	return append(entries, text)
@@ -122,7 +122,7 @@ func withNextLine(line, text string) string {
 	if strings.HasPrefix(next, "at ") {
 		return line
 	}
-	return line + labelled(" ", next)
+	return line + prefixedIfAny(" ", next)
 }
 
 // fieldPath joins the names in a path with dots, and leaves out the positions in lists. So lines[3].sku and

@@ -36,7 +36,7 @@ func (n *reportNode) set(name, rest string) {
 	if !fieldKeys[name] && !ruleKeys[name] && !messageKeys[name] {
 		return
 	}
-	match := memberValue.FindStringSubmatch(cut(rest, maxJoined))
+	match := memberValue.FindStringSubmatch(cut(rest, maxSearchedBytes))
 	if match == nil {
 		return
 	}

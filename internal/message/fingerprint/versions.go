@@ -32,7 +32,8 @@ func SameGroup(earlier, later string) bool {
 	endsAtFormerLimit := len(earlier) >= formerLimit-3 && len(earlier) <= formerLimit
 	lostFrames := strings.Contains(earlier, cutMark) || endsAtFormerLimit
 	sameBy := func(version int) bool { return ByRules(version, earlier).ID == ByRules(version, later).ID }
-	if strings.Contains(earlier, foldedFrames) && (sameBy(thirdRules) || sameBy(fourthRules)) {
+	// A release with the third or fourth rules may have left out the frames of libraries.
+	if strings.Contains(earlier, foldedFramesMark) && (sameBy(thirdRules) || sameBy(fourthRules)) {
 		return true
 	}
 	if ID(earlier) == ID(later) {
@@ -59,37 +60,38 @@ func (p *parsedText) groupBy(version int, values []Value) Group {
 	if IsErrorless(text) { // a placeholder for a missing error; the message's type is appended without masking
 		text, kind := cutMessageType(text)
 		s := scanner{in: basicLine(text), values: values, firstRulesOnly: true}
-		g := s.group(labelled(typeMark, oneLine(kind, maxName)), maxTitle)
+		g := s.group(prefixedIfAny(typeMark, oneLine(kind, maxName)), maxTitle)
 		g.Exact = true
 		return g
 	}
 	if version == secondRules {
-		return formerRules.read(text).group(scanner{values: values}, maxTitle)
+		return secondVersionRules.read(text).group(scanner{values: values}, maxTitle)
 	}
 	if version == thirdRules {
 		return p.thirdCause().group(scanner{values: values}, maxTracedTitle)
 	}
-	return p.recentGroup(version, values)
+	return p.fourthOrCurrentGroup(version, values)
 }
 
-// recentGroup applies the fourth rules or the current ones. If it finds that both give the same group, it keeps that
-// for the next call.
-func (p *parsedText) recentGroup(version int, values []Value) Group {
-	if p.groupOfBoth.ID != "" {
-		return p.groupOfBoth
+// fourthOrCurrentGroup applies the fourth rules or the current ones. If it finds that both give the same group, it
+// keeps that for the next call.
+func (p *parsedText) fourthOrCurrentGroup(version int, values []Value) Group {
+	if p.sharedByFourthAndCurrent.ID != "" {
+		return p.sharedByFourthAndCurrent
 	}
 	c := p.currentCause()
-	partAtFault := nameBelow(c.line, p.text)
+	partAtFault := partAtFaultSuffix(c.line, p.text)
 	isCurrent := version > fourthRules
 	if isCurrent {
 		c = c.withoutData()
 	}
 	// The current rules differ from the fourth in two ways: they drop more data, and they keep paths such as $.qty.
+	// p.cause is the cause before withoutData.
 	bothAgree := isCurrent && c == p.cause && !containsAny(p.text, "$.", "$[")
 	c.line = withoutFirstRecord(c.line) + partAtFault
 	g := c.group(scanner{values: values, sinceFourthRules: true, keepsPaths: isCurrent}, maxTracedTitle)
 	if bothAgree {
-		p.groupOfBoth = g
+		p.sharedByFourthAndCurrent = g
 	}
 	return g
 }

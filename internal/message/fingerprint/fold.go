@@ -17,10 +17,11 @@ const foldedFramesMark = " library frame"
 
 // budget is the room for a trace, in bytes or in lines.
 type budget struct {
-	room, gapCost int                   // the whole room, and what the line for one gap takes of it
-	cost          func(text string) int // what an entry takes
-	lineBytes     int                   // longer lines are clipped; the cause and frames may be twice as long
-	worstRank     int                   // entries of a later rank are left out even if there is room
+	room      int                   // for the whole trace
+	gapCost   int                   // what the line that replaces a run of left-out entries takes
+	cost      func(text string) int // what an entry takes
+	lineBytes int                   // longer lines are clipped; the cause and frames may be twice as long
+	worstRank int                   // entries of a later rank are left out even if there is room
 }
 
 // fold chooses entries in the order of their ranks while they fit, and prints them in their original order.

@@ -43,8 +43,9 @@ type candidate struct {
 // candidateKey identifies a candidate. The pattern alone is not enough: titles already contain #s, so one pattern can
 // result from replacing words at different positions.
 type candidateKey struct {
-	pattern                                  Pattern
-	bytesBefore, bytesAfter, newPlaceholders int // the number of new #s
+	pattern                 Pattern
+	bytesBefore, bytesAfter int // before the first new #, and after the last
+	newPlaceholders         int // the number of new #s
 }
 
 // Join returns the pattern of each title that differs from enough others only in a value. Other titles are not in the

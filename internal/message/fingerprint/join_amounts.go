@@ -75,7 +75,8 @@ func listPatterns(title string, words []word, yield func(Pattern, ...span)) {
 				continue
 			}
 			gap := line[first.to():second.from()]
-			for _, last := range listEnds(line, first, gap, names[i+j:]) {
+			namesFromSecond := names[i+j:]
+			for _, last := range listEnds(line, first, gap, namesFromSecond) {
 				// The # replaces all from the first name to the last. The evidence is the first name, as in a list of one.
 				list := slices.Clone(first)
 				list[len(list)-1].to = last.to()

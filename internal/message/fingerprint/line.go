@@ -29,7 +29,8 @@ func basicLine(text string) string {
 		}
 	}
 	// Shortening may leave "START […] CAUSE […] END", with the cause and each marker on a line of its own.
-	if parts := strings.SplitN(text, "\n"+truncationMarker+"\n", 3); len(parts) == 3 && !strings.Contains(parts[1], "\n") {
+	parts := strings.SplitN(text, "\n"+truncationMarker+"\n", 3)
+	if len(parts) == 3 && !strings.Contains(parts[1], "\n") {
 		return parts[1]
 	}
 	text, isProgramOutput := stripSidecarPrefix(strings.TrimSpace(text))

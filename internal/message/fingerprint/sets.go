@@ -66,7 +66,8 @@ func withSentencesOnce(line string) string {
 	seen := map[string]bool{}
 	var kept []string
 	for _, sentence := range sentences {
-		if key := masked(sentence); !seen[key] || !strings.Contains(sentence, " ") { // a single word is no sentence, so it always stays
+		key := masked(sentence)
+		if !seen[key] || !strings.Contains(sentence, " ") { // a single word is no sentence, so it always stays
 			seen[key] = true
 			kept = append(kept, sentence)
 		}

@@ -51,7 +51,7 @@ func parseTrace(text string) []entry {
 }
 
 // parseEntry parses the entry with which lines begin, and returns how many lines it has read.
-func parseEntry(lines []string, traceHasSymbols bool) (entry, int) {
+func parseEntry(lines []string, traceHasSymbols bool) (_ entry, linesRead int) {
 	line := lines[0]
 	content := withoutMargin(line)
 	switch isIndented := len(content) < len(line); {

@@ -16,9 +16,9 @@ const (
 
 	amqp10Reason = "x-opt-reason"
 
-	// hiddenKey is the key in a stored message's Native map (the driver's own data) that [WithHiddenProperties] sets.
-	// It is saved in databases, so it must not change.
-	hiddenKey = "hidden-properties"
+	// hiddenPropertiesKey is the key in a stored message's Native map (the driver's own data) that
+	// [WithHiddenProperties] sets. It is saved in databases, so it must not change.
+	hiddenPropertiesKey = "hidden-properties"
 )
 
 // amqp10 is a consumer on AMQP 1.0 that puts its error into an annotation when it discards a message.
@@ -44,13 +44,13 @@ func HidesProperties(l DeadLetter, native map[string]string) bool {
 			return true
 		}
 	}
-	return native[hiddenKey] != "" || l.Type == AMQP10Type
+	return native[hiddenPropertiesKey] != "" || l.Type == AMQP10Type
 }
 
 // WithHiddenProperties returns a copy of native with a flag: the message has properties of AMQP 1.0, but the driver
 // could not find out their values.
 func WithHiddenProperties(native map[string]string) map[string]string {
-	with := map[string]string{hiddenKey: "true"}
-	maps.Copy(with, native)
-	return with
+	flagged := map[string]string{hiddenPropertiesKey: "true"}
+	maps.Copy(flagged, native)
+	return flagged
 }

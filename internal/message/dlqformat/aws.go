@@ -68,11 +68,12 @@ func readFailedDelivery(fields []string) func(DeadLetter) (Record, bool) {
 var eventBridge = library{
 	name: "EventBridge",
 	read: readFailedDelivery(eventBridgeFields),
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		if !hasAWSFields(l, eventBridgeFields) {
 			return Claim{}
 		}
 		h := table(l.Headers)
+		// The target counts as the queue in which the event failed. KeyOnly says that no exchange is known.
 		return Claim{Queue: cmp.Or(h.text(SQSTarget), h.text("TARGET_ARN")), KeyOnly: true, Moved: true}
 	},
 }
@@ -100,15 +101,15 @@ var lambda = library{
 			Error:     cmp.Or(joinError(class, table(response).text("errorMessage")), request.text("condition")),
 		}, true
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		v := readInvocation(l)
 		if v == nil {
 			return Claim{}
 		}
 		return Claim{Queue: strings.TrimSuffix(v.RequestContext.text("functionArn"), ":$LATEST"), KeyOnly: true, Moved: true}
 	},
-	payload: lambdaPayload,
-	added:   func(h table) []string { return AWSFields(h) }, // also those of EventBridge and Scheduler
+	payload:              lambdaPayload,
+	commonlyNamedHeaders: func(h table) []string { return AWSFields(h) }, // also those of EventBridge and Scheduler
 }
 
 // invocation is the record that Lambda sends to a destination:
@@ -130,31 +131,31 @@ func readInvocation(l DeadLetter) *invocation {
 	if !isOnSQS || !bytes.Contains(l.Body, []byte(`"requestContext"`)) {
 		return nil
 	}
-	v := &invocation{}
-	if !decodeJSON(l.Body, v) {
+	record := &invocation{}
+	if !decodeJSON(l.Body, record) {
 		return nil
 	}
-	if condition := v.RequestContext.text("condition"); condition == "" || condition == "Success" {
+	if condition := record.RequestContext.text("condition"); condition == "" || condition == "Success" {
 		return nil
 	}
-	return v
+	return record
 }
 
 // lambdaPayload returns the event inside the record of a failed invocation.
 func lambdaPayload(l DeadLetter) Payload {
-	switch v := readInvocation(l); {
-	case v == nil:
+	switch record := readInvocation(l); {
+	case record == nil:
 		return Payload{Body: l.Body}
-	case v.RequestPayload == nil:
+	case record.RequestPayload == nil:
 		return Payload{refusal: "it only points to the records of a stream: Lambda has not copied them"}
 	default:
-		return Payload{Body: v.RequestPayload}
+		return Payload{Body: record.RequestPayload}
 	}
 }
 
-// withSQS fills in a missing time of failure with the time at which the message was sent, because SQS does not record
-// when a message fails.
-func withSQS(r Record, h table) Record {
+// withSQSSentTime fills in a missing time of failure with the time at which the message was sent, because SQS does not
+// record when a message fails.
+func withSQSSentTime(r Record, h table) Record {
 	if h.has(SQSSentAt) {
 		r.FailedAt = cmp.Or(r.FailedAt, h.time(SQSSentAt))
 	}

@@ -14,17 +14,17 @@ import (
 //	TARGET_ARN: arn:aws:scheduler:::aws-sdk:sqs:sendMessage
 //	body:       {"QueueUrl": "https://…/orders", "MessageBody": "hello"}
 var scheduler = library{
-	name:          "EventBridge Scheduler",
-	read:          readFailedDelivery(schedulerFields),
-	claimOfLetter: schedulerClaim,
-	payload:       func(l DeadLetter) Payload { return readScheduledCall(l).Payload },
+	name:            "EventBridge Scheduler",
+	read:            readFailedDelivery(schedulerFields),
+	claimFromLetter: schedulerClaim,
+	payload:         func(l DeadLetter) Payload { return readScheduledCall(l).Payload },
 }
 
 // scheduledCall is what a schedule wanted to send, and where to.
 type scheduledCall struct {
-	Payload
-	target string // an ARN or a queue's URL, or "" if Holdfast cannot repeat the call
-	group  string // the MessageGroupId, for a FIFO target
+	Payload        // the message
+	target  string // an ARN or a queue's URL, or "" if Holdfast cannot repeat the call
+	group   string // the MessageGroupId, for a FIFO target
 }
 
 func schedulerClaim(l DeadLetter) Claim {
@@ -73,30 +73,30 @@ func readScheduledCall(l DeadLetter) scheduledCall {
 func callOfRequest(action string, request table, schedule string) (call scheduledCall) {
 	switch action {
 	case "sqs:sendMessage":
-		call.target = request.take("QueueUrl")
-		call.Body = []byte(request.take("MessageBody"))
+		call.target = request.takeString("QueueUrl")
+		call.Body = []byte(request.takeString("MessageBody"))
 	case "sns:publish":
-		call.target = cmp.Or(request.take("TopicArn"), request.take("TargetArn"))
-		call.Body = []byte(request.take("Message"))
+		call.target = cmp.Or(request.takeString("TopicArn"), request.takeString("TargetArn"))
+		call.Body = []byte(request.takeString("Message"))
 	case "lambda:invoke":
-		call.target = siblingARN(schedule, "lambda", "function:", request.take("FunctionName"))
-		if version := request.take("Qualifier"); version != "" {
+		call.target = siblingARN(schedule, "lambda", "function:", request.takeString("FunctionName"))
+		if version := request.takeString("Qualifier"); version != "" {
 			call.target += ":" + version
 		}
-		call.Body = []byte(cmp.Or(request.take("Payload"), "{}"))
+		call.Body = []byte(cmp.Or(request.takeString("Payload"), "{}"))
 	case "eventbridge:putEvents":
 		entries, _ := request["Entries"].([]any)
 		if len(entries) != 1 {
 			return call
 		}
-		request = tableOf(entries[0])
-		call.target = siblingARN(schedule, "events", "event-bus/", cmp.Or(request.take("EventBusName"), "default"))
+		request = tableOf(entries[0]) // from here on, the parameters are those of this one event
+		call.target = siblingARN(schedule, "events", "event-bus/", cmp.Or(request.takeString("EventBusName"), "default"))
 		call.Body, _ = json.Marshal(table{ // on an error the body is empty, which the driver refuses
-			"source": request.take("Source"), "detail-type": request.take("DetailType"),
-			"detail": json.RawMessage(cmp.Or(request.take("Detail"), "{}")), "resources": request["Resources"],
+			"source": request.takeString("Source"), "detail-type": request.takeString("DetailType"),
+			"detail": json.RawMessage(cmp.Or(request.takeString("Detail"), "{}")), "resources": request["Resources"],
 		})
 	}
-	call.group = request.take("MessageGroupId")
+	call.group = request.takeString("MessageGroupId")
 	unused := slices.Sorted(maps.Keys(request))
 	// These are not reported as dropped. Resources is copied above, and the others are options of the delivery.
 	notLost := []string{"InvocationType", "DelaySeconds", "MessageDeduplicationId", "Resources"}
@@ -104,8 +104,8 @@ func callOfRequest(action string, request table, schedule string) (call schedule
 	return call
 }
 
-// take deletes a string from t, and returns it. A value of another type stays.
-func (t table) take(name string) string {
+// takeString deletes a string from t, and returns it. A value of another type stays.
+func (t table) takeString(name string) string {
 	text, isText := t[name].(string)
 	if isText {
 		delete(t, name)

@@ -9,21 +9,21 @@ import (
 // RabbitMQ driver follows that route through the bindings, and notes the queues in the message's Native map (the
 // driver's own data), so that later code needs no broker.
 
-// boundKey is the key of those queues in Native. It is saved in databases, so it must not change.
-const boundKey = "routes-to"
+// boundQueuesKey is the key of those queues in Native. It is saved in databases, so it must not change.
+const boundQueuesKey = "routes-to"
 
 // WithBoundQueues returns a copy of native that names the queues to which the exchange and key of a [Claim] lead.
 func WithBoundQueues(native map[string]string, queues []string) map[string]string {
-	with := map[string]string{}
-	maps.Copy(with, native)
-	delete(with, boundKey)
+	updated := map[string]string{}
+	maps.Copy(updated, native)
+	delete(updated, boundQueuesKey)
 	if len(queues) > 0 {
-		with[boundKey] = strings.Join(queues, "\n") // a safe separator: RabbitMQ strips line feeds from names
+		updated[boundQueuesKey] = strings.Join(queues, "\n") // a safe separator: RabbitMQ strips line feeds from names
 	}
-	return with
+	return updated
 }
 
 // BoundQueues returns the queues of [WithBoundQueues], or none if they are not known.
 func BoundQueues(native map[string]string) []string {
-	return strings.FieldsFunc(native[boundKey], func(r rune) bool { return r == '\n' })
+	return strings.FieldsFunc(native[boundQueuesKey], func(r rune) bool { return r == '\n' })
 }

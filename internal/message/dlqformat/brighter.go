@@ -21,7 +21,7 @@ var brighter = library{
 			Attempts:  h.count("HandledCount") + 1,
 		}
 		if h.has("rejectionReason") { // Brighter made this copy after it had counted the last attempt
-			r.Attempts = max(r.Attempts-1, 1)
+			r.Attempts = max(r.Attempts-1, 1) // there was at least one
 		}
 		return r, true
 	},

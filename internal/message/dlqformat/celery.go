@@ -1,8 +1,8 @@
 package dlqformat
 
-// celeryLimits are the headers that a replay removes: the count of retries, and the time after which a worker drops the
-// task.
-var celeryLimits = []string{"retries", "expires"}
+// celeryRetryAndExpiryHeaders are the headers that a replay removes: the count of retries, and the time after which a
+// worker drops the task.
+var celeryRetryAndExpiryHeaders = []string{"retries", "expires"}
 
 // celery is Celery, for Python. It describes a task in headers (its message protocol 2), and rejects the message when
 // the task fails. The error goes only to Celery's result backend, so the dead letter has none. On brokers other than
@@ -15,7 +15,7 @@ var celery = library{
 		if enveloped {
 			h = openCeleryEnvelope(l.Body).headers()
 		}
-		isTask := h != nil
+		isTask := h != nil // nil if the body is no envelope of a task either
 		return Record{
 			ID:             h.text("id"),
 			Task:           h.text("task"),
@@ -24,9 +24,9 @@ var celery = library{
 			GroupedByQueue: enveloped,  // an earlier release of Holdfast could not read the task in an envelope
 		}, isTask
 	},
-	renew: func(h table) {
+	resetForReplay: func(h table) {
 		if h.has("task") { // otherwise these names may be anybody's
-			for _, name := range celeryLimits {
+			for _, name := range celeryRetryAndExpiryHeaders {
 				delete(h, name)
 			}
 		}

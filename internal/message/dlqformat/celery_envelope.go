@@ -14,23 +14,23 @@ import (
 type celeryEnvelope struct {
 	text       []byte // the JSON
 	start, end int    // the value of "headers" is text[start:end]; end is 0 if there is none
-	base64     bool   // the JSON was encoded in base64
+	isBase64   bool   // the JSON was encoded in base64
 }
 
 // openCeleryEnvelope finds the headers in an envelope. For any other body it returns the zero envelope, mostly after
 // reading only a few bytes.
 func openCeleryEnvelope(body []byte) celeryEnvelope {
 	const headBytes, firstMember = 32, `"body"`
-	e := celeryEnvelope{text: body, base64: bytes.HasPrefix(body, []byte("e"))} // "{" in base64 begins with "e"
+	e := celeryEnvelope{text: body, isBase64: bytes.HasPrefix(body, []byte("e"))} // "{" in base64 begins with "e"
 	head := body[:min(len(body), headBytes)]
-	if e.base64 {
+	if e.isBase64 {
 		head, _ = base64.StdEncoding.AppendDecode(nil, head) // the whole body is decoded and checked below
 	}
 	if !bytes.Contains(head, []byte(firstMember)) {
 		return celeryEnvelope{}
 	}
 	var err error
-	if e.base64 {
+	if e.isBase64 {
 		e.text, err = base64.StdEncoding.AppendDecode(nil, body)
 	}
 	if err != nil || !bytes.Contains(e.text, []byte(`"body_encoding"`)) {
@@ -58,15 +58,16 @@ func (e celeryEnvelope) headers() table {
 	return h
 }
 
-// renewCeleryEnvelope cuts [celeryLimits] out of an envelope, and keeps all other values as they are written.
+// renewCeleryEnvelope cuts [celeryRetryAndExpiryHeaders] out of an envelope, and keeps all other values as they are
+// written.
 func renewCeleryEnvelope(body []byte) []byte {
 	e := openCeleryEnvelope(body)
-	if h := e.headers(); h.count("retries") == 0 && !h.has("expires") {
+	if h := e.headers(); h.count("retries") == 0 && !h.has("expires") { // nothing to cut, or no envelope
 		return body
 	}
-	headers, size := removeJSONMembers(e.text[e.start:], celeryLimits...)
-	text := slices.Concat(e.text[:e.start], headers, e.text[e.start+size:])
-	if e.base64 {
+	headers, originalLength := removeJSONMembers(e.text[e.start:], celeryRetryAndExpiryHeaders...)
+	text := slices.Concat(e.text[:e.start], headers, e.text[e.start+originalLength:])
+	if e.isBase64 {
 		return base64.StdEncoding.AppendEncode(nil, text)
 	}
 	return text

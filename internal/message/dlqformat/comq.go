@@ -22,7 +22,7 @@ var comq = library{
 			Error:       h.text("x-comq-reason"),
 			Cause:       h.text("x-comq-cause"),
 			Attempts:    cmp.Or(h.count("x-comq-attempt"), h.count("x-attempt")+1),
-			Republishes: !h.has("x-comq-queue"), // version 0.12
+			Republishes: !h.has("x-comq-queue"), // version 0.12 retries through the exchange that delivered it
 		}
 		if ms, err := strconv.ParseInt(h.text("x-comq-at"), 10, 64); err == nil {
 			r.FailedAt = time.UnixMilli(ms)
@@ -35,7 +35,7 @@ var comq = library{
 		}
 		return Claim{
 			Queue: h.text("x-comq-queue"), Exchange: h.text("x-comq-exchange"), Key: h.text("x-comq-key"),
-			Moved: true, Delays: "comq.retry.",
+			Moved: true, Delays: "comq.retry.", // the prefix of the queues in which retries wait
 		}
 	},
 }

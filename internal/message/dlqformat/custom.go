@@ -48,7 +48,7 @@ func CheckName(name string) error {
 var inUse struct {
 	sync.RWMutex
 	all    []*Custom // one for each call of Use that is not undone
-	merged Custom    // the lists of all, concatenated
+	merged Custom    // their lists, concatenated
 }
 
 // Use adds c to the formats that this process knows, after those added earlier, until undo is called.
@@ -96,22 +96,22 @@ func (t table) attempts(counters []string) int {
 // the library's record. The usual ones only fill its gaps.
 func withCustom(r Record, h table) Record {
 	c := InUse()
-	r.Error = cmp.Or(h.firstText(c.Error), r.Error, h.firstText(usualHeaders.Error))
+	r.Error = cmp.Or(h.firstNonEmpty(c.Error), r.Error, h.firstNonEmpty(usualHeaders.Error))
 	r.Attempts = cmp.Or(h.attempts(c.Counter), r.Attempts, h.attempts(usualHeaders.Counter))
 	return r
 }
 
-// customClaim fills in the queue from the user's own headers, if c has none.
-func customClaim(c Claim, l DeadLetter) Claim {
+// withCustomOrigin fills in the queue from the user's own headers, if c has none.
+func withCustomOrigin(c Claim, l DeadLetter) Claim {
 	h := table(l.Headers)
-	queue := h.firstText(InUse().Origin)
+	queue := h.firstNonEmpty(InUse().Origin)
 	brokerHasRecord := l.DeadLettered || h.has("x-death")
 	if queue == "" && !brokerHasRecord { // the usual names are a guess, which must not cast doubt on the broker's record
-		queue = cmp.Or(h.firstText(usualHeaders.Origin), customSource(h).Topic)
+		queue = cmp.Or(h.firstNonEmpty(usualHeaders.Origin), customSource(h).Topic)
 	}
 	if c.Queue == "" && queue != "" {
 		c.Queue = queue
-		c.Moved = true
+		c.Moved = true // the user's code, and not the broker, has published it to the dead-letter queue
 	}
 	return c
 }

@@ -10,22 +10,23 @@ import (
 // on Kafka, become integers. Headers in Celery's envelope in the body are added, unless the message has one of that
 // name. A replayed copy keeps the original bytes instead. The result may be the map headers itself.
 func DecodedHeaders(headers map[string]any, body []byte) map[string]any {
-	decoded := openCeleryEnvelope(body).headers()
+	// additions starts with the envelope's headers, and then also gets the decoded numbers.
+	additions := openCeleryEnvelope(body).headers()
 	for name, value := range headers {
-		delete(decoded, name) // the message's own header wins over the envelope's
+		delete(additions, name) // the message's own header wins over the envelope's
 		if number, ok := decodeNumbers(name, value); ok {
-			if decoded == nil {
-				decoded = table{}
+			if additions == nil {
+				additions = table{}
 			}
-			decoded[name] = number
+			additions[name] = number
 		}
 	}
-	if len(decoded) == 0 {
+	if len(additions) == 0 {
 		return headers
 	}
-	all := make(map[string]any, len(headers)+len(decoded))
+	all := make(map[string]any, len(headers)+len(additions))
 	maps.Copy(all, headers)
-	maps.Copy(all, decoded)
+	maps.Copy(all, additions)
 	return all
 }
 
@@ -44,7 +45,7 @@ func decodeNumbers(name string, value any) (decoded any, ok bool) {
 	case []any:
 		list := slices.Clone(value)
 		for i, item := range value {
-			if number, is := decodeNumbers(name, item); is {
+			if number, isNumber := decodeNumbers(name, item); isNumber {
 				list[i] = number
 				ok = true
 			}

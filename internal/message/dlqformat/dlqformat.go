@@ -65,24 +65,25 @@ type library struct {
 	// read reports false if the dead letter is not this library's.
 	read func(DeadLetter) (Record, bool)
 
-	// claim returns where the message failed, or the zero Claim if the library has not recorded that.
+	// claim returns where the message failed, or the zero Claim if the library has not recorded that. It is called a
+	// claim because a producer could have forged the headers.
 	claim func(deadLetterQueue string, h table) Claim
 
-	// claimOfLetter replaces claim where the headers are not enough.
-	claimOfLetter func(DeadLetter) Claim
+	// claimFromLetter is set instead of claim if it needs more than the headers, such as the body or the key.
+	claimFromLetter func(DeadLetter) Claim
 
 	// payload extracts the original body, for a library that wraps it or encodes it again.
 	payload func(DeadLetter) Payload
 
-	// added returns further headers that a replay removes. Their names are common, such as RequestID, so they count as
-	// this library's only if they appear together.
-	added func(table) []string
+	// commonlyNamedHeaders returns further headers that a replay removes. Their names are common, such as RequestID, so
+	// they count as this library's only if they appear together.
+	commonlyNamedHeaders func(table) []string
 
 	// A replay removes the headers in fields, and those that begin with one of prefixes.
 	fields, prefixes []string
 
-	// renew resets what a header's name alone does not reveal, such as a counter in a nested table.
-	renew func(table)
+	// resetForReplay resets what a header's name alone does not reveal, such as a counter in a nested table.
+	resetForReplay func(table)
 }
 
 // libraries is in order of precedence: the first that recognises a dead letter explains it. The list begins with those
@@ -100,7 +101,7 @@ var libraries = []library{
 func Read(l DeadLetter) Record {
 	r := readLibrary(l)
 	r = withCustom(r, l.Headers)
-	r = withSQS(r, l.Headers)
+	r = withSQSSentTime(r, l.Headers)
 	r.Error = textfmt.WithoutPasswords(r.Error)
 	r.Cause = textfmt.WithoutPasswords(r.Cause)
 	return r
@@ -110,8 +111,8 @@ func readLibrary(l DeadLetter) Record {
 	lib, r := libraryOf(l)
 	r.Library = lib.name
 	for _, name := range []*string{&r.ID, &r.Task, &r.ErrorType, &r.Host, &r.Release} {
-		cut := (*name)[:min(len(*name), maxName)]
-		*name = strings.ToValidUTF8(cut, "") // the cut may have split a character
+		truncated := (*name)[:min(len(*name), maxName)]
+		*name = strings.ToValidUTF8(truncated, "") // the cut may have split a character
 	}
 	return r
 }
@@ -155,8 +156,8 @@ func Renew(headers map[string]any) {
 		delete(headers, name)
 	}
 	for _, lib := range libraries {
-		if lib.renew != nil {
-			lib.renew(headers)
+		if lib.resetForReplay != nil {
+			lib.resetForReplay(headers)
 		}
 	}
 }
@@ -165,8 +166,8 @@ func Renew(headers map[string]any) {
 // They count only if the library's other headers are there too.
 func AddedFields(headers map[string]any) (names []string) {
 	for _, lib := range libraries {
-		if lib.added != nil {
-			names = append(names, lib.added(headers)...)
+		if lib.commonlyNamedHeaders != nil {
+			names = append(names, lib.commonlyNamedHeaders(headers)...)
 		}
 	}
 	return names

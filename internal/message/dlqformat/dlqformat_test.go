@@ -36,7 +36,7 @@ func TestRenewBody(t *testing.T) {
 // No parser would get through these arguments.
 func TestRead_skips_the_arguments(t *testing.T) {
 	t.Parallel()
-	body := head + `"args":` + strings.Repeat("[", 2*dramatiqTail) + `,"options":{"retries":2},"message_id":"m"}`
+	body := head + `"args":` + strings.Repeat("[", 2*dramatiqTailBytes) + `,"options":{"retries":2},"message_id":"m"}`
 	if got, want := Read(DeadLetter{Body: []byte(body)}), (Record{Library: "dramatiq", ID: "m", Task: "a", Attempts: 3}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -28,11 +28,11 @@ var dramatiq = library{
 		if strings.HasSuffix(l.Queue, ".XQ") {
 			r.DeletedBy = "the broker, after 7 days in an .XQ queue, unless the workers set dramatiq_dead_message_ttl"
 		}
-		at := dramatiqOptions(l.Body)
-		if at == 0 {
+		optionsStart := dramatiqOptionsIndex(l.Body)
+		if optionsStart == 0 {
 			return r, true
 		}
-		tailAsObject := append([]byte("{"+optionsKey), l.Body[at:]...) // {"options":{…},"message_id":…}
+		tailAsObject := append([]byte("{"+optionsKey), l.Body[optionsStart:]...) // {"options":{…},"message_id":…}
 		var tail table
 		if json.Unmarshal(tailAsObject, &tail) == nil {
 			options := tail.table("options")
@@ -47,8 +47,8 @@ var dramatiq = library{
 
 const (
 	// How many bytes are searched at each end of a body.
-	dramatiqHead = 1 << 10
-	dramatiqTail = 256 << 10
+	dramatiqHeadBytes = 1 << 10
+	dramatiqTailBytes = 256 << 10
 
 	optionsKey = `"options":`
 )
@@ -57,7 +57,7 @@ const (
 var dramatiqStart = regexp.MustCompile(`^\{\s*(?:"queue_name":\s*"[^"]*",\s*)?"actor_name":\s*("[^"]*")`)
 
 func dramatiqActor(body []byte) (actor string, ok bool) {
-	head := body[:min(len(body), dramatiqHead)]
+	head := body[:min(len(body), dramatiqHeadBytes)]
 	if !bytes.Contains(head, []byte(`actor_name"`)) { // far cheaper than the pattern
 		return "", false
 	}
@@ -66,22 +66,22 @@ func dramatiqActor(body []byte) (actor string, ok bool) {
 	return actor, ok
 }
 
-// dramatiqOptions returns the index in body at which the value of the top-level "options" begins, or 0. It walks
+// dramatiqOptionsIndex returns the index in body at which the value of the top-level "options" begins, or 0. It walks
 // backwards from the end and counts braces, because the arguments and the later messages of a pipeline can contain the
 // key "options" too.
-func dramatiqOptions(body []byte) int {
-	from := max(len(body)-dramatiqTail, 0)
+func dramatiqOptionsIndex(body []byte) int {
+	from := max(len(body)-dramatiqTailBytes, 0)
 	tail := body[from:]
-	// depth is 1 directly inside the outermost object. If quoted, the walk is in a string, and the next quote opens it.
-	depth, quoted := 0, false
+	// depth is 1 directly inside the outermost object. The walk meets a string's closing quote first.
+	depth, inString := 0, false
 	for i, c := range slices.Backward(tail) {
 		switch {
 		case c == '"' && !endsWithEscape(tail[:i]):
-			if quoted && depth == 1 && bytes.HasPrefix(tail[i:], []byte(optionsKey)) {
+			if inString && depth == 1 && bytes.HasPrefix(tail[i:], []byte(optionsKey)) {
 				return from + i + len(optionsKey)
 			}
-			quoted = !quoted
-		case quoted: // braces in a string do not count
+			inString = !inString
+		case inString: // braces in a string do not count
 		case c == '}':
 			depth++
 		case c == '{':
@@ -104,13 +104,13 @@ func renewDramatiq(body []byte) []byte {
 	if _, ok := dramatiqActor(body); !ok {
 		return body
 	}
-	at := dramatiqOptions(body)
-	if at == 0 {
+	optionsStart := dramatiqOptionsIndex(body)
+	if optionsStart == 0 {
 		return body
 	}
-	options, size := removeJSONMembers(body[at:], "retries", "traceback", "requeue_timestamp")
-	if size == 0 {
+	options, originalLength := removeJSONMembers(body[optionsStart:], "retries", "traceback", "requeue_timestamp")
+	if originalLength == 0 {
 		return body
 	}
-	return slices.Concat(body[:at], options, body[at+size:])
+	return slices.Concat(body[:optionsStart], options, body[optionsStart+originalLength:])
 }

@@ -15,25 +15,25 @@ import (
 var easyNetQ = library{
 	name: "EasyNetQ",
 	read: func(l DeadLetter) (Record, bool) {
-		e, ok := readEasyNetQ(l)
+		report, ok := readEasyNetQ(l)
 		if !ok {
 			return Record{}, false
 		}
-		r := Record{ID: e.BasicProperties.MessageID, Error: e.Exception, ErrorType: exceptionClass(e.Exception)}
-		r.Task, _, _ = strings.Cut(e.BasicProperties.Type, ",") // "Shop.Order, Shop" is a class and its assembly
-		r.FailedAt, _ = time.Parse(time.RFC3339Nano, e.DateTime)
+		r := Record{ID: report.BasicProperties.MessageID, Error: report.Exception, ErrorType: exceptionClass(report.Exception)}
+		r.Task, _, _ = strings.Cut(report.BasicProperties.Type, ",") // "Shop.Order, Shop" is a class and its assembly
+		r.FailedAt, _ = time.Parse(time.RFC3339Nano, report.DateTime)
 		return r, true
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
-		e, ok := readEasyNetQ(l)
+	claimFromLetter: func(l DeadLetter) Claim {
+		report, ok := readEasyNetQ(l)
 		if !ok {
 			return Claim{}
 		}
-		return Claim{Queue: e.Queue, Exchange: e.Exchange, Key: e.RoutingKey, Moved: true}
+		return Claim{Queue: report.Queue, Exchange: report.Exchange, Key: report.RoutingKey, Moved: true}
 	},
 }
 
-// easyNetQError is the class EasyNetQ.SystemMessages.Error. Old versions have no Queue.
+// easyNetQError is the class EasyNetQ.SystemMessages.Error, the report of a failure. Old versions have no Queue.
 type easyNetQError struct {
 	RoutingKey, Exchange, Queue, Exception, DateTime string
 
@@ -58,8 +58,8 @@ func readEasyNetQ(l DeadLetter) (*easyNetQError, bool) {
 	if !isEasyNetQ(l) {
 		return nil, false
 	}
-	e := &easyNetQError{}
-	return e, decodeJSON(l.Body, e)
+	report := &easyNetQError{}
+	return report, decodeJSON(l.Body, report)
 }
 
 // unwrapEasyNetQ restores the message inside a report. If it cannot, the error may point to Hosepipe, which is
@@ -111,11 +111,11 @@ func easyNetQHeader(v any) (any, bool) {
 		return v, !isList
 	}
 	t := table(object)
-	switch kind := t.count("Type"); {
-	case kind == bytesType, strings.HasPrefix(t.text("$type"), "System.Byte[]"): // .NET gets string headers as bytes
+	switch typeCode := t.count("Type"); {
+	case typeCode == bytesType, strings.HasPrefix(t.text("$type"), "System.Byte[]"): // .NET gets string headers as bytes
 		text, err := base64.StdEncoding.DecodeString(t.text("Value") + t.text("$value")) // it has one of the two
 		return string(text), err == nil
-	case kind == stringType, kind > 0 && kind < timestampType:
+	case typeCode == stringType, typeCode > 0 && typeCode < timestampType:
 		return t["Value"], t.has("Value")
 	}
 	return nil, false

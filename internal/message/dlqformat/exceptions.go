@@ -10,7 +10,7 @@ import (
 // exceptionClass returns the class of a stack trace's exception, such as KeyError for the line "KeyError: 'sku'". Of a
 // chain, it takes the one that Java or Python prints last. It returns "" if the words before the colon are a sentence.
 func exceptionClass(trace string) string {
-	class, _, _ := strings.Cut(fingerprint.RaisedLine(trace), ":")
+	class, _, _ := strings.Cut(fingerprint.RaisedLine(trace), ":") // the line that names the exception
 	if strings.ContainsAny(class, " \t") {
 		return ""
 	}

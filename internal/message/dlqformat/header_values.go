@@ -84,8 +84,8 @@ func (t table) occurrence(name string, i int) string {
 	return t.text(name)
 }
 
-// firstText returns the first of these headers that is not empty.
-func (t table) firstText(names []string) string {
+// firstNonEmpty returns the first of these headers that is not empty. Of a repeated header, it takes the last value.
+func (t table) firstNonEmpty(names []string) string {
 	for _, name := range names {
 		if text := t.last(name); text != "" {
 			return text
@@ -101,5 +101,5 @@ func bigEndian(text string) int64 {
 		return -1
 	}
 	copy(padded[len(padded)-len(text):], text)
-	return max(int64(binary.BigEndian.Uint64(padded[:])), -1)
+	return max(int64(binary.BigEndian.Uint64(padded[:])), -1) // a negative number counts as unreadable
 }

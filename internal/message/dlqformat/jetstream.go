@@ -33,7 +33,7 @@ var jetStream = library{
 		}
 		return r, h.has(JetStreamQueue) || h.has(JetStreamError)
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		h := table(l.Headers)
 		if l.DeadLettered || !h.has(JetStreamQueue) { // if the server has recorded the origin, no claim is needed
 			return Claim{}
@@ -72,7 +72,7 @@ func ReadNATSCopy(headers map[string][]string) (c NATSCopy) {
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		field, values := c.fieldFor(name), headers[name]
 		if field != nil && *field == "" && len(values) > 0 {
-			*field = values[len(values)-1]
+			*field = values[len(values)-1] // the first matching header counts, with its last value
 		}
 	}
 	if c.Subject == "" {

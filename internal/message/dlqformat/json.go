@@ -60,16 +60,16 @@ func JSONMember(object []byte, name string) (text string, start, end int) {
 	return "", 0, 0
 }
 
-// removeJSONMembers returns the JSON object at the start of text, without the named members. size is the object's
-// original length in text. It is 0 if there is no object, or nothing to remove.
-func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
+// removeJSONMembers returns the JSON object at the start of text, without the named members. originalLength is
+// the object's length in text. It is 0 if there is no object, or nothing to remove.
+func removeJSONMembers(text []byte, names ...string) (object []byte, originalLength int) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if open, _ := d.Token(); open != json.Delim('{') {
 		return nil, 0
 	}
 	var kept [][]byte
-	members := 0
-	for ; d.More(); members++ {
+	memberCount := 0
+	for ; d.More(); memberCount++ {
 		from := d.InputOffset()
 		key, err := d.Token()
 		if err != nil || d.Decode(new(json.RawMessage)) != nil {
@@ -79,7 +79,7 @@ func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
 			kept = append(kept, bytes.TrimLeft(text[from:d.InputOffset()], ", \t\r\n"))
 		}
 	}
-	if _, err := d.Token(); err != nil || len(kept) == members {
+	if _, err := d.Token(); err != nil || len(kept) == memberCount {
 		return nil, 0
 	}
 	return slices.Concat([]byte("{"), bytes.Join(kept, []byte(",")), []byte("}")), int(d.InputOffset())

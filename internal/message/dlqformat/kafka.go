@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// What the formats on Kafka share: the position of the record that failed, and the [Claim] that follows from it.
-// Holdfast calls a topic as one consumer group reads it a queue, and names it TOPIC/GROUP.
+// What the formats on Kafka share: the position of the record that failed, and the origin ([Claim]) that follows from
+// it. Holdfast calls a topic as one consumer group reads it a queue, and names it TOPIC/GROUP.
 
 // Headers of Holdfast's Kafka driver, which imports this package.
 const (
@@ -126,7 +126,8 @@ func (s KafkaSource) id() string {
 	return s.Topic + "-" + strconv.FormatInt(s.Partition, 10) + "@" + strconv.FormatInt(s.Offset, 10)
 }
 
-// kafkaClaim returns the claimOfLetter function for a library whose headers source can read.
+// kafkaClaim returns a library's claimFromLetter function. source reads the failed record's position from that
+// library's headers.
 func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
 	return func(l DeadLetter) Claim { return source(l.Headers).claim(l) }
 }
@@ -135,7 +136,7 @@ func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
 // --origin-header. Before Holdfast knew Karafka and Spring Cloud Stream, that flag was the way to replay their dead
 // letters. Such scripts name the queue as TOPIC, and must keep working.
 func (s KafkaSource) withoutGroupIfTopicIsConfigured(h table) KafkaSource {
-	if h.firstText(InUse().Origin) == s.Topic {
+	if h.firstNonEmpty(InUse().Origin) == s.Topic {
 		s.Group = ""
 	}
 	return s

@@ -21,7 +21,7 @@ var kafkaConnect = library{
 		r.Task = h.last(connectErrors + "connector.name")
 		return r, h.has(connectErrors + "topic")
 	},
-	claimOfLetter: kafkaClaim(connectSource),
+	claimFromLetter: kafkaClaim(connectSource),
 }
 
 func connectSource(h table) KafkaSource {
@@ -42,7 +42,7 @@ var kafkaStreams = library{
 		r.ID = streamsSource(h).id()
 		return r, h.has(streamsErrors + "exception")
 	},
-	claimOfLetter: kafkaClaim(streamsSource),
+	claimFromLetter: kafkaClaim(streamsSource),
 }
 
 func streamsSource(h table) KafkaSource { return sourceFromPrefix(h, streamsErrors) }
@@ -58,9 +58,10 @@ var shareGroup = library{
 			Error: h.last(shareErrors + "message"), Attempts: h.count(shareErrors + "delivery.count"),
 		}, h.has(shareErrors + "topic")
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		c := sourceFromPrefix(l.Headers, shareErrors).claim(l)
-		c.named = c.Moved && l.Queue == "dlq."+c.topic // by default, Kafka demands this prefix
+		// By default, Kafka demands this prefix for the dead-letter topic. Moved is false if there is no claim.
+		c.confirmedByName = c.Moved && l.Queue == "dlq."+c.topic
 		return c
 	},
 }

@@ -24,7 +24,9 @@ func (c Claim) withoutReplayTopic(l DeadLetter) Claim {
 	if queue == c.Queue {
 		return c
 	}
-	c.named = c.Owns(l.Queue) // a dead-letter topic that is named after the replay topic still confirms the claim
+	// A dead-letter topic that is named after the replay topic still confirms the claim. So test that before Queue
+	// changes.
+	c.confirmedByName = c.Owns(l.Queue)
 	c.Queue = queue
 	c.topic, _, _ = strings.Cut(queue, "/")
 	c.Exchange = c.topic

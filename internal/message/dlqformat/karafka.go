@@ -12,15 +12,15 @@ var karafka = library{
 		}
 		return Record{ID: s.id(), Task: s.Topic, Attempts: h.count(karafkaPrefix(h) + "attempts")}, true
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		c := karafkaSource(l.Headers).withoutGroupIfTopicIsConfigured(l.Headers).claim(l)
-		if c.Moved {
+		if c.Moved { // false if there is no claim
 			// Before version 2.5, a dead letter had the source partition as its key, and the real key in this header.
 			c.recordKey = table(l.Headers).last("original_key")
 		}
 		return c
 	},
-	added: func(h table) (names []string) {
+	commonlyNamedHeaders: func(h table) (names []string) {
 		if p := karafkaPrefix(h); p != "" {
 			for _, name := range []string{"topic", "partition", "offset", "consumer_group", "attempts", "key", "trace_id"} {
 				names = append(names, p+name)
@@ -42,11 +42,11 @@ func karafkaPrefix(h table) string {
 }
 
 func karafkaSource(h table) KafkaSource {
-	p := karafkaPrefix(h)
-	if p == "" {
+	prefix := karafkaPrefix(h)
+	if prefix == "" {
 		return KafkaSource{}
 	}
-	s := sourceFromPrefix(h, p)
-	s.Group = h.last(p + "consumer_group")
+	s := sourceFromPrefix(h, prefix)
+	s.Group = h.last(prefix + "consumer_group")
 	return s
 }

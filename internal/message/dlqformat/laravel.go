@@ -12,8 +12,8 @@ import (
 //	{"uuid":"u","displayName":"App\\Charge","job":"Handler@call","maxTries":3, …
 var laravelStart = regexp.MustCompile(`^\{\s*(?:"uuid":\s*"([^"]*)",\s*)?"displayName":\s*("[^"]*"),\s*"job":\s*"[^"]*",\s*"maxTries":`)
 
-// laravelHead is how many bytes of a body are searched for [laravelStart].
-const laravelHead = 2 << 10
+// laravelHeadBytes is how many bytes of a body are searched for [laravelStart].
+const laravelHeadBytes = 2 << 10
 
 // laravel is the queue of Laravel, for PHP, with the driver vyuldashev/laravel-queue-rabbitmq. That driver counts
 // attempts in a nested header table, and rejects a job after the last. The error goes only to the database table
@@ -22,9 +22,10 @@ var laravel = library{
 	name: "Laravel",
 	read: func(l DeadLetter) (Record, bool) {
 		laravelHeader := table(l.Headers).table("laravel")
+		// An earlier release grouped these dead letters by their queue, and its group ids must still select them.
 		r := Record{Attempts: laravelHeader.count("attempts") + 1, GroupedByQueue: true}
 		const uuidGroup, displayNameGroup = 1, 2
-		found := laravelStart.FindSubmatch(l.Body[:min(len(l.Body), laravelHead)])
+		found := laravelStart.FindSubmatch(l.Body[:min(len(l.Body), laravelHeadBytes)])
 		if found == nil {
 			return r, laravelHeader.has("attempts")
 		}
@@ -37,7 +38,7 @@ var laravel = library{
 		}
 		return r, true
 	},
-	renew: func(h table) {
+	resetForReplay: func(h table) {
 		if laravelHeader := maps.Clone(h.table("laravel")); laravelHeader.has("attempts") {
 			laravelHeader["attempts"] = int32(0) // as on a new job
 			h.replaceTable("laravel", laravelHeader)

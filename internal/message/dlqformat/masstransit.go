@@ -16,7 +16,7 @@ var massTransit = library{
 	prefixes: []string{"MT-Fault-"},
 	read: func(l DeadLetter) (Record, bool) {
 		h := table(l.Headers)
-		if !massTransitMoved(h) {
+		if !wasMovedByMassTransit(h) {
 			return Record{}, false
 		}
 		r := Record{
@@ -33,11 +33,11 @@ var massTransit = library{
 		return r, true
 	},
 	claim: func(deadLetterQueue string, h table) Claim {
-		if !massTransitMoved(h) {
+		if !wasMovedByMassTransit(h) {
 			return Claim{}
 		}
 		// The queue is the last part of an address such as rabbitmq://broker/shop/orders. Skipped messages and those of
-		// old versions have no address, so the name of the dead-letter queue must do.
+		// old versions have no address, so the name of the dead-letter queue must do: orders_error gives orders.
 		c := Claim{Queue: queuename.Owner(deadLetterQueue), Moved: true}
 		if address, err := url.Parse(h.text("MT-Fault-InputAddress")); err == nil && address.Path != "" {
 			c.Queue = address.Path[strings.LastIndex(address.Path, "/")+1:]
@@ -46,4 +46,4 @@ var massTransit = library{
 	},
 }
 
-func massTransitMoved(h table) bool { return h.has("MT-Reason") || h.has("MT-Fault-Message") }
+func wasMovedByMassTransit(h table) bool { return h.has("MT-Reason") || h.has("MT-Fault-Message") }

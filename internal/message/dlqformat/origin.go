@@ -34,10 +34,10 @@ type Claim struct {
 	// not contradict the claim.
 	Delays string
 
-	group     string // the consumer group of Spring Cloud Stream on RabbitMQ, as <exchange>.<group>
-	topic     string // the Kafka topic or JetStream stream of Queue
-	recordKey string // the key of the Kafka record that failed, if the format saves it in a header or the body
-	named     bool   // the dead-letter queue has the name that this library derives from Queue
+	cloudStreamGroup string // the consumer group of Spring Cloud Stream on RabbitMQ, as <exchange>.<group>
+	topic            string // the Kafka topic or JetStream stream of Queue
+	recordKey        string // the key of the Kafka record that failed, if the format saves it in a header or the body
+	confirmedByName  bool   // the dead-letter queue has the name that this library derives from Queue
 }
 
 // Owns reports whether deadLetterQueue is named after the claimed queue or its topic, as orders_error is after orders.
@@ -46,7 +46,7 @@ func (c Claim) Owns(deadLetterQueue string) bool {
 	if c.Queue == "" {
 		return false
 	}
-	return c.named || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == queuename.Owner(deadLetterQueue)
+	return c.confirmedByName || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == queuename.Owner(deadLetterQueue)
 }
 
 // MaxRoute is AMQP's limit, in bytes, for a name or a routing key.
@@ -59,20 +59,20 @@ func Origin(l DeadLetter) (found Claim) {
 		var c Claim
 		if lib.claim != nil {
 			c = lib.claim(l.Queue, l.Headers)
-		} else if lib.claimOfLetter != nil {
-			c = lib.claimOfLetter(l)
+		} else if lib.claimFromLetter != nil {
+			c = lib.claimFromLetter(l)
 		}
 		switch {
 		case c.Moved && found.Moved:
 			found.Disputed = true
-		case c.Moved, found == Claim{}:
+		case c.Moved, found == Claim{}: // the first library that has moved it, or the first claim of any kind
 			found = c
 		}
 	}
 	if found == (Claim{}) && isWrapper(l) {
 		found = readWrapper(l).claim()
 	}
-	found = customClaim(found, l)
+	found = withCustomOrigin(found, l)
 	found = found.OnKafka(l).withoutReplayTopic(l)
 	nameTooLong := max(len(found.Queue), len(found.Exchange)) > MaxRoute
 	keyTooLong := len(found.Key) > MaxRoute && found.Key != l.Key // the broker has accepted the letter's own key

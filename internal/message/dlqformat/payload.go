@@ -14,9 +14,9 @@ type Payload struct {
 	// Left names the fields of a wrapper that look like properties of the message, and are not sent.
 	Left []string
 
-	refusal   string // why the message cannot be restored, or ""
-	unclear   bool   // the user can lift the refusal by naming the encoding in [Custom].Payload
-	reencoded bool   // see [IsReencoded]
+	refusal           string // why the message cannot be restored, or ""
+	encodingIsUnclear bool   // the user can lift the refusal by naming the encoding in [Custom].Payload
+	reencoded         bool   // see [IsReencoded]
 }
 
 // PayloadOf returns the message that failed, without the counters and errors in its body. It uses the same format as

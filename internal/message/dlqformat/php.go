@@ -27,16 +27,16 @@ type phpScanner struct {
 	pos    int
 	broken bool // the text is not valid; from then on, each read returns nothing
 
-	values int // how many values were passed, which is the number of the latest
-	refs   []phpRef
+	valueCount int // how many values were passed, which is the number of the latest
+	refs       []phpRef
 
 	// The scanner cannot count the values inside a class's own format, nor renumber the references there.
-	// custom says that it has passed such an object, and customRefs that one of them seems to contain a reference.
-	custom, customRefs bool
+	// These say that it has passed such an object, and that one of them seems to contain a reference.
+	hasCustomFormat, hasRefsInCustomFormat bool
 
-	// property, if set, is called after each member of an array or object has been scanned. value is empty unless the
+	// onMember, if set, is called after each member of an array or object has been scanned. value is empty unless the
 	// member is a scalar.
-	property func(name, value string)
+	onMember func(name, value string)
 }
 
 // phpRef is a reference to an earlier value.
@@ -67,7 +67,7 @@ func (s *phpScanner) expect(text string) {
 
 // until returns the text before the next end, and consumes both.
 func (s *phpScanner) until(end string) string {
-	text := s.take(strings.Index(s.text[s.pos:], end))
+	text := s.take(strings.Index(s.text[s.pos:], end)) // without an end, the -1 sets broken
 	s.expect(end)
 	return text
 }
@@ -104,7 +104,7 @@ func (s *phpScanner) key() string {
 func (s *phpScanner) value(depth int) string {
 	kind := s.take(2)
 	if kind != "R:" { // PHP gives every other kind a number, even "r:"
-		s.values++
+		s.valueCount++
 	}
 	switch kind {
 	case "N;": // null has nothing more to read
@@ -124,9 +124,9 @@ func (s *phpScanner) value(depth int) string {
 	case "C:":
 		s.lengthPrefixed(`"`, `":`) // the class
 		data := s.lengthPrefixed("{", "}")
-		s.custom = true
+		s.hasCustomFormat = true
 		if phpRefPattern.MatchString(data) {
-			s.customRefs = true
+			s.hasRefsInCustomFormat = true
 		}
 	default:
 		s.broken = true
@@ -142,8 +142,8 @@ func (s *phpScanner) members(depth int) {
 	for n := s.number(":{"); n > 0 && !s.broken; n-- {
 		name := s.key()
 		value := s.value(depth + 1)
-		if s.property != nil {
-			s.property(name, value)
+		if s.onMember != nil {
+			s.onMember(name, value)
 		}
 	}
 	s.expect("}")

@@ -31,10 +31,10 @@ var quarkus = library{
 		}
 		return Record{}, false
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		s := quarkusSource(l.Headers)
 		c := s.claim(l)
-		c.named = c.Moved && l.Queue == "dead-letter-topic-"+s.Topic // named after the source, which confirms the claim
+		c.confirmedByName = c.Moved && l.Queue == "dead-letter-topic-"+s.Topic // Moved is false if there is no claim
 		return c
 	},
 	payload: quarkusPayload,
@@ -49,22 +49,22 @@ func quarkusSource(h table) KafkaSource {
 // letter's body may then be null, or those bytes in base64, as a JSON serializer writes them.
 func quarkusPayload(l DeadLetter) Payload {
 	h := table(l.Headers)
-	p := Payload{Body: l.Body}
+	payload := Payload{Body: l.Body}
 	value := h.last(quarkusUndecoded + "value-data")
 	keyFailed := h.has(quarkusUndecoded + "key") // then the header "data" is not the value
 	if !keyFailed {
 		value = cmp.Or(value, h.last(quarkusUndecoded+"data"))
 	} else if l.Key == "" {
-		p.Dropped = []string{"its key"}
+		payload.Dropped = []string{"its key"}
 	}
 	if value == "" {
-		return p
+		return payload
 	}
 	if len(l.Body) == 0 || string(l.Body) == "null" {
-		p.Body = []byte(value)
+		payload.Body = []byte(value)
 	}
 	if decoded, encoded := quotedBase64(l.Body); encoded && string(decoded) == value {
-		p.Body = decoded
+		payload.Body = decoded
 	}
-	return p
+	return payload
 }

@@ -28,12 +28,12 @@ var rascal = library{
 			Queue:    rascalHeader.text("originalQueue"),
 			Exchange: rascalHeader.text("originalExchange"),
 			Key:      rascalHeader.text("originalRoutingKey"),
-			Moved:    rascalCounts(rascalHeader).has("forwarded"),
+			Moved:    rascalCounts(rascalHeader).has("forwarded"), // if not, rascal has rejected it
 		}
 	},
 	// Besides the counts, "recovery" has the flag immediateNack, with which rascal would reject the copy unhandled.
 	// The original exchange and key stay, because rascal shows them to its handlers.
-	renew: func(h table) {
+	resetForReplay: func(h table) {
 		if rascalHeader := maps.Clone(h.table("rascal")); rascalHeader != nil {
 			delete(rascalHeader, "recovery")
 			delete(rascalHeader, "error")

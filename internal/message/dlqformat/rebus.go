@@ -36,7 +36,7 @@ var rebus = library{
 		r.Task, _, _ = strings.Cut(h.text("rbs2-msg-type"), ",") // "Shop.Order, Shop" is a class and its assembly
 		if summary := rebusSummary.FindStringSubmatch(r.Error); summary != nil {
 			r.Attempts, _ = strconv.Atoi(summary[1])
-			rest := r.Error[len(summary[0]):]
+			rest := r.Error[len(summary[0]):] // the error is the text from the first exception on
 			if at := rebusException.FindStringIndex(rest); at != nil {
 				r.Error = rest[at[0]:]
 			}

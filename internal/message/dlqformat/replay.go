@@ -10,7 +10,7 @@ import (
 // RenewBody returns body without what Celery, dramatiq or Symfony Messenger add when a message fails.
 // It returns any other body as it is, and never writes to body.
 func RenewBody(body []byte) []byte {
-	if e := parseEnvelope(body, nil); e.failed() {
+	if e := parseEnvelope(body, nil); e.wasSentToFailureTransport() {
 		if renewed := e.withoutFailureStamps(); renewed != nil {
 			return renewed
 		}
@@ -54,7 +54,7 @@ func Unwrap(l DeadLetter) (o *Original, err error) {
 		len(o.Type), len(o.AppID))
 	headers := map[string]any{}
 	for name, v := range o.Headers {
-		if !isDeathHeader(name) {
+		if !isDeathHeader(name) { // x-death and its relatives are RabbitMQ's, not the producer's
 			headers[name] = headerValue(v)
 			longest = max(longest, len(name))
 		}
@@ -62,8 +62,8 @@ func Unwrap(l DeadLetter) (o *Original, err error) {
 	if longest > MaxRoute {
 		return nil, errors.New("a property or the name of a header is too long")
 	}
-	maps.Copy(headers, l.Headers) // an operator's edit sets headers on the report, and they must reach the copy
-	delete(headers, sneakersInfo)
+	maps.Copy(headers, l.Headers)         // an operator's edit sets headers on the report, and they must reach the copy
+	delete(headers, sneakersReportHeader) // the report itself, which came with l.Headers
 	o.Headers = headers
 	return o, nil
 }

@@ -35,6 +35,7 @@ var errorSettings = map[string]string{
 func SettingHint(l DeadLetter, reason string) string {
 	r := Read(l)
 	h := table(l.Headers)
+	// A message that has expired, or that a full queue has dropped (maxlen), has not failed in a consumer.
 	consumerFailed := reason != "" && reason != "expired" && reason != "maxlen"
 	isUnknownOnKafka := r.Library == "" && IsKafkaRecord(h)
 	switch {
@@ -69,28 +70,29 @@ func rejectionHint(r Record, h table) string {
 	return brokerHasNoError + " Look for it in the consumer's log.\nTo record it: " + manualURL + recipe
 }
 
-// errorLike matches a name that suggests an error, such as "app-error" or "failureReasonText". A hint puts the name
+// errorName matches a name that suggests an error, such as "app-error" or "failureReasonText". A hint puts the name
 // into a command line, so it matches no character that a shell would interpret.
-var errorLike = regexp.MustCompile(`(?i)^(\w[\w.-]{0,40})?(error|exception|reason)([._-]?(message|msg|text))?$`)
+var errorName = regexp.MustCompile(`(?i)^(\w[\w.-]{0,40})?(error|exception|reason)([._-]?(message|msg|text))?$`)
 
 // ErrorHeaderHint suggests a header that may have the error, or returns "".
 func ErrorHeaderHint(headers map[string]any) string {
 	var names []string
 	for name := range headers {
-		if errorLike.MatchString(name) && CheckName(name) == nil && table(headers).text(name) != "" {
+		if errorName.MatchString(name) && CheckName(name) == nil && table(headers).text(name) != "" {
 			names = append(names, name)
 		}
 	}
 	if names == nil {
 		return ""
 	}
+	// A map's order is random, so take the name that sorts first.
 	return fmt.Sprintf("if the header %s says why, give --error-header %[1]s", slices.Min(names))
 }
 
 // ErrorFieldHint suggests a field of a JSON body that may have the error, or returns "".
 func ErrorFieldHint(body []byte) string {
 	for _, name := range slices.Sorted(maps.Keys(members(body))) {
-		if errorLike.MatchString(name) && !strings.Contains(name, ".") { // the flag reads a dot as a nested field
+		if errorName.MatchString(name) && !strings.Contains(name, ".") { // the flag reads a dot as a nested field
 			return fmt.Sprintf("if the body's field %s says why, give --error-header body.%[1]s", name)
 		}
 	}

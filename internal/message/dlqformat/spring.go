@@ -31,14 +31,14 @@ var spring = library{
 		// Spring Cloud Stream names a consumer group's queue <exchange>.<group>, and adds .dlq for its dead letters.
 		queue, mayBeCloudStream := strings.CutSuffix(deadLetterQueue, ".dlq")
 		if mayBeCloudStream {
-			c.group = queue
+			c.cloudStreamGroup = queue
 		}
 		switch {
 		case c.Exchange == "": // the default exchange, whose keys are the names of queues
 			c.Queue = c.Key
 		case mayBeCloudStream && strings.HasPrefix(queue, c.Exchange+"."):
 			c.Queue = queue
-			c.ByName = true
+			c.ByName = true // only the dead-letter queue's name suggests it
 		}
 		return c
 	},
@@ -47,11 +47,11 @@ var spring = library{
 // InGroup reports whether queue belongs to the consumer group of Spring Cloud Stream after which the dead-letter queue
 // is named. For shop.billing.dlq, that is shop.billing, or the queue of one of its partitions, such as shop.billing-0.
 func (c Claim) InGroup(queue string) bool {
-	if c.group == "" {
+	if c.cloudStreamGroup == "" {
 		return false
 	}
-	index, hasGroupPrefix := strings.CutPrefix(queue, c.group+"-")
+	index, hasGroupPrefix := strings.CutPrefix(queue, c.cloudStreamGroup+"-")
 	_, err := strconv.ParseUint(index, 10, 31) // a Java int that is not negative
 	isPartition := hasGroupPrefix && err == nil
-	return queue == c.group || isPartition
+	return queue == c.cloudStreamGroup || isPartition
 }

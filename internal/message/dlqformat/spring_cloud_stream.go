@@ -14,22 +14,22 @@ var springCloudStream = library{
 		}
 		r := javaFailure(h.last("x-exception-fqcn"), h.last("x-exception-message"), h.last("x-exception-stacktrace"))
 		r.ID = s.id()
-		r.Task = springTask(h)
+		r.Task = springMessageClass(h)
 		return r, true
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
+	claimFromLetter: func(l DeadLetter) Claim {
 		s := cloudStreamSource(l.Headers)
 		// No header has the group. It shows only in the dead-letter topic's default name, error.TOPIC.GROUP.
-		group, named := strings.CutPrefix(l.Queue, "error."+s.Topic+".")
-		if named {
+		group, hasDefaultName := strings.CutPrefix(l.Queue, "error."+s.Topic+".")
+		if hasDefaultName {
 			s.Group = group
 		}
 		c := s.withoutGroupIfTopicIsConfigured(l.Headers).claim(l)
-		c.named = c.Moved && named
+		c.confirmedByName = c.Moved && hasDefaultName // Moved is false if there is no claim
 		return c
 	},
 	payload: springPayload,
-	added: func(h table) []string {
+	commonlyNamedHeaders: func(h table) []string {
 		if cloudStreamSource(h).Topic == "" {
 			return nil
 		}

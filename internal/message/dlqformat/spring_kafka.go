@@ -22,17 +22,17 @@ var springKafka = library{
 				trace := withoutSpringWrappers(h.last(p + "exception-stacktrace"))
 				r := javaFailure(class, h.last(p+"exception-message"), trace)
 				r.ID = springKafkaSource(h).id()
-				r.Task = springTask(h)
-				nextAttempt := bigEndian(h.last("retry_topic-attempts"))
+				r.Task = springMessageClass(h)
+				nextAttempt := bigEndian(h.last("retry_topic-attempts")) // -1 without retry topics
 				r.Attempts = int(min(max(nextAttempt-1, 0), maxCount))
 				return r, true
 			}
 		}
 		return Record{}, false
 	},
-	claimOfLetter: kafkaClaim(springKafkaSource),
-	payload:       springPayload,
-	added:         addedTypeHeader,
+	claimFromLetter:      kafkaClaim(springKafkaSource),
+	payload:              springPayload,
+	commonlyNamedHeaders: addedTypeHeader,
 }
 
 // withoutSpringWrappers returns a stack trace from the listener's own exception on. Spring's exceptions around it are
@@ -50,15 +50,15 @@ func withoutSpringWrappers(trace string) string {
 // springKafkaSource returns the record that failed. Spring repeats these headers at each failure, and normally the last
 // one counts. With @RetryableTopic the first one does, because the later ones name retry topics.
 func springKafkaSource(h table) KafkaSource {
-	p, get := "kafka_dlt-original-", h.last
+	prefix, valueOf := "kafka_dlt-original-", h.last
 	if h.has("kafka_original-topic") {
-		p = "kafka_original-"
-		get = h.first
+		prefix = "kafka_original-"
+		valueOf = h.first
 	}
 	return KafkaSource{
-		Topic:     get(p + "topic"),
-		Group:     get("kafka_dlt-original-consumer-group"),
-		Partition: bigEndian(get(p + "partition")),
-		Offset:    bigEndian(get(p + "offset")),
+		Topic:     valueOf(prefix + "topic"),
+		Group:     valueOf("kafka_dlt-original-consumer-group"), // this name is the same with either prefix
+		Partition: bigEndian(valueOf(prefix + "partition")),
+		Offset:    bigEndian(valueOf(prefix + "offset")),
 	}
 }

@@ -11,10 +11,10 @@ import (
 // replay until the user decides with --payload-field.
 
 const (
-	springType    = "__TypeId__"     // the header with the Java class of the value
-	springKeyType = "__Key_TypeId__" // and with that of the key
-	javaBytes     = "[B"             // Java's name for byte[]
-	javaString    = "java.lang.String"
+	springTypeHeader    = "__TypeId__"     // the header with the Java class of the value
+	springKeyTypeHeader = "__Key_TypeId__" // and with that of the key
+	javaBytes           = "[B"             // Java's name for byte[]
+	javaString          = "java.lang.String"
 )
 
 // springValueFailurePrefixes come before "exception-fqcn", the header with the exception's class. They are those of
@@ -30,17 +30,18 @@ func springPayload(l DeadLetter) Payload {
 	if sendsWholeBody() {
 		return Payload{Body: l.Body}
 	}
-	p := springValue(h, l.Body)
-	keyType := h.last(springKeyType)
-	mayBeLikeValue := keyType == "" && p.reencoded // without a type, the key may have been treated as the value was
-	keyWasBytes := keyType == javaBytes || mayBeLikeValue || failedToDeserialize(h, springKeyFailurePrefixes)
-	if _, encoded := quotedBase64([]byte(l.Key)); encoded && keyWasBytes {
+	payload := springValue(h, l.Body)
+	keyType := h.last(springKeyTypeHeader)
+	// Without a type, the key may have been treated as the value was.
+	mayBeEncodedLikeValue := keyType == "" && payload.reencoded
+	keyMayHaveBeenBytes := keyType == javaBytes || mayBeEncodedLikeValue || failedToDeserialize(h, springKeyFailurePrefixes)
+	if _, encoded := quotedBase64([]byte(l.Key)); encoded && keyMayHaveBeenBytes {
 		return Payload{reencoded: true, refusal: "Spring seems to have written its key in base64, so a copy would have another key"}
 	}
-	if p.reencoded && hasSerializersType(h) {
-		p.Dropped = []string{"any header " + springType + " of its producer, which Spring has replaced (an edit can set it)"}
+	if payload.reencoded && serializerWroteTypeHeader(h) {
+		payload.Dropped = []string{"any header " + springTypeHeader + " of its producer, which Spring has replaced (an edit can set it)"}
 	}
-	return p
+	return payload
 }
 
 // springValue restores the record's value. Only a body that is a JSON string can have been encoded again. The user's
@@ -51,7 +52,7 @@ func springValue(h table, body []byte) Payload {
 		return Payload{Body: body}
 	}
 	decoded, isBase64 := quotedBase64(body)
-	valueType := h.last(springType)
+	valueType := h.last(springTypeHeader)
 	mayBeBytes := valueType == javaBytes || valueType == ""
 	switch {
 	case isBase64 && bodyIsConfiguredAs(asBase64):
@@ -73,7 +74,7 @@ func springValue(h table, body []byte) Payload {
 // certain if there was one layer, and the type header says bytes. Any other is accepted only if it is a JSON object or
 // array.
 func undeserializedValue(h table, value []byte) Payload {
-	certain := h.last(springType) == javaBytes
+	certain := h.last(springTypeHeader) == javaBytes // whether value is surely the original message
 	for {
 		inner, encoded := quotedBase64(value)
 		if !encoded {
@@ -91,7 +92,7 @@ func undeserializedValue(h table, value []byte) Payload {
 // unclearEncoding returns a refusal that suggests the setting for this encoding.
 func unclearEncoding(encoding string) Payload {
 	return Payload{
-		reencoded: true, unclear: true,
+		reencoded: true, encodingIsUnclear: true,
 		refusal: "Spring's JSON serializer may have encoded its body again. If so, its payload is " + wholeBody + ":" + encoding,
 	}
 }
@@ -109,12 +110,12 @@ func failedToDeserialize(h table, prefixes []string) bool {
 	})
 }
 
-// hasSerializersType reports whether the serializer has written the type header for the encoded value. The header is
-// then wrong for the decoded message that a replay sends.
-func hasSerializersType(h table) bool {
-	kind := h.last(springType)
-	isUnquotedText := kind == javaString && bodyIsConfiguredAs(asText)
-	isTypeOfRawValue := kind == javaBytes || isUnquotedText
+// serializerWroteTypeHeader reports whether the serializer has written the type header for the encoded value. The
+// header is then wrong for the decoded message that a replay sends.
+func serializerWroteTypeHeader(h table) bool {
+	class := h.last(springTypeHeader)
+	isUnquotedText := class == javaString && bodyIsConfiguredAs(asText)
+	isTypeOfRawValue := class == javaBytes || isUnquotedText
 	if !isTypeOfRawValue || sendsWholeBody() {
 		return false
 	}
@@ -125,16 +126,16 @@ func hasSerializersType(h table) bool {
 
 // addedTypeHeader returns the name of the type header if a replay must remove it.
 func addedTypeHeader(h table) []string {
-	if hasSerializersType(h) {
-		return []string{springType}
+	if serializerWroteTypeHeader(h) {
+		return []string{springTypeHeader}
 	}
 	return nil
 }
 
-// springTask returns the class of the message, unless the serializer has replaced it with that of bytes.
-func springTask(h table) string {
-	if kind := h.last(springType); kind != javaBytes {
-		return kind
+// springMessageClass returns the class of the message, unless the serializer has replaced it with that of bytes.
+func springMessageClass(h table) string {
+	if class := h.last(springTypeHeader); class != javaBytes {
+		return class
 	}
 	return ""
 }

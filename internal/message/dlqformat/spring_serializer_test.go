@@ -38,14 +38,14 @@ func TestSpringSerializer_is_undone_or_its_letter_is_refused(t *testing.T) {
 				l := kafkaLetter(c.body)
 				l.Headers[prefix+"original-topic"] = "t"
 				l.Headers[prefix+"exception-fqcn"] = c.exception
-				l.Headers[springType] = c.kind
+				l.Headers[springTypeHeader] = c.kind
 				if c.want == "" {
 					if Refusal(l) == "" || !NeedsPayloadField(l) {
 						t.Errorf("it is not refused as unclear: %s", reading(l))
 					}
 					return
 				}
-				if Refusal(l) != "" || string(PayloadOf(l).Body) != c.want || slices.Contains(AddedFields(l.Headers), springType) != c.dropsType {
+				if Refusal(l) != "" || string(PayloadOf(l).Body) != c.want || slices.Contains(AddedFields(l.Headers), springTypeHeader) != c.dropsType {
 					t.Errorf("%q, without %v", reading(l), AddedFields(l.Headers))
 				}
 			})

@@ -21,7 +21,7 @@ const envelopeKey = "envelope"
 
 // EnvelopeName returns "SNS" if the driver has taken such an envelope off a stored message, or else "".
 func EnvelopeName(native map[string]string) string {
-	var wire struct{ Body string }
+	var wire struct{ Body string } // the body as SQS had it, with any envelope
 	text := native[SQSWireKey]
 	// Each SNS envelope has the field TopicArn. The first test avoids decoding most records.
 	if strings.Contains(text, "TopicArn") && decodeJSON([]byte(text), &wire) && strings.Contains(wire.Body, `"TopicArn"`) {
@@ -64,10 +64,11 @@ func RestoreSQSNumbers(headers map[string]any, native map[string]string) {
 	}
 	type attributes map[string]struct{ Type string }
 	var wire struct {
-		Packed struct{ Folded attributes } // the message's own attributes
+		Packed struct{ Folded attributes } // Folded has all of the message's own attributes
 		Body   string                      // may be an SNS envelope, which has attributes too
 	}
 	var sns struct{ MessageAttributes attributes }
+	// If either is not such JSON, it has no attributes to restore.
 	decodeJSON([]byte(native[SQSWireKey]), &wire)
 	decodeJSON([]byte(wire.Body), &sns)
 	for name, value := range headers {

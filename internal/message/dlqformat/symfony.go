@@ -37,12 +37,13 @@ var symfony = library{
 		}
 		return readSymfonyBody(l.Body)
 	},
-	claimOfLetter: func(l DeadLetter) Claim {
-		head := l.Body[:min(len(l.Body), symfonyHead)]
-		hasSentStamp := table(l.Headers).has(stampHeader+sentStamp) || parseEnvelope(head, nil).failed()
+	claimFromLetter: func(l DeadLetter) Claim {
+		head := l.Body[:min(len(l.Body), symfonyHeadBytes)]
+		hasSentStamp := table(l.Headers).has(stampHeader+sentStamp) || parseEnvelope(head, nil).wasSentToFailureTransport()
 		if !hasSentStamp {
 			return Claim{}
 		}
+		// Retries wait in queues whose names begin with "delay_".
 		return Claim{Queue: symfonyQueue(l.Headers), Moved: true, Delays: "delay_"}
 	},
 }
@@ -68,7 +69,7 @@ func jsonStamps(h table, class string) (stamps []table) {
 func readSymfonyBody(body []byte) (r Record, ok bool) {
 	// The scanner reports the properties of a DateTime before the property that holds it, such as redeliveredAt.
 	var date, zone string
-	e := parseEnvelope(body[:min(len(body), symfonyHead)], func(name, value string) {
+	e := parseEnvelope(body[:min(len(body), symfonyHeadBytes)], func(name, value string) {
 		switch name { // PHP names a private property "\x00CLASS\x00NAME"
 		case "\x00" + errorStamp + "\x00exceptionClass":
 			r.ErrorType = strings.Clone(value)
@@ -86,7 +87,7 @@ func readSymfonyBody(body []byte) (r Record, ok bool) {
 			zone = value
 		}
 	})
-	if !e.failed() {
+	if !e.wasSentToFailureTransport() {
 		return Record{}, false
 	}
 	r.Task = strings.Clone(e.messageClass())
@@ -108,11 +109,11 @@ func symfonyQueue(h table) string {
 		if found == nil {
 			continue
 		}
-		names := found[1]
-		if half := names[:len(names)/2]; names == half+"_"+half {
+		exchangeAndQueue := found[1]
+		if half := exchangeAndQueue[:len(exchangeAndQueue)/2]; exchangeAndQueue == half+"_"+half {
 			return half
 		}
-		if _, queue, _ := strings.Cut(names, "_"); !strings.Contains(queue, "_") {
+		if _, queue, _ := strings.Cut(exchangeAndQueue, "_"); !strings.Contains(queue, "_") {
 			return queue
 		}
 	}
@@ -127,19 +128,19 @@ var sentStampQuoted = regexp.MustCompile(`Messenger\\+Stamp\\+SentToFailureTrans
 func symfonyRefusal(l DeadLetter) string {
 	const advice = ": retry it with Symfony's messenger:failed:retry"
 	h, envelope := table(l.Headers), parseEnvelope(l.Body, nil)
-	if h.has("Body-Sign") && (envelope.failed() || slices.ContainsFunc(symfony.fields, h.has)) {
+	if h.has("Body-Sign") && (envelope.wasSentToFailureTransport() || slices.ContainsFunc(symfony.fields, h.has)) {
 		return "Symfony has signed it, so the stamps of its failure cannot be removed" + advice
 	}
 	var stampStays bool
 	switch {
 	case envelope == nil: // not the default serializer's body
 		stampStays = sentStampQuoted.Match(l.Body)
-	case envelope.failed():
+	case envelope.wasSentToFailureTransport():
 		stampStays = envelope.withoutFailureStamps() == nil
 	case envelope.broken: // the scan may have stopped before the stamp
 		stampStays = sentStampQuoted.MatchString(envelope.text)
 	}
-	for name := range h {
+	for name := range h { // the stamp may also be inside a header's value
 		if !stampStays && sentStampQuoted.MatchString(h.text(name)) {
 			stampStays = !FailureField(name) // a replay keeps any other header
 		}

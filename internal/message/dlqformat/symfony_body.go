@@ -21,8 +21,8 @@ const (
 	envelopeClass = `Symfony\Component\Messenger\Envelope`
 	envelopeStart = `O:36:"` + envelopeClass + `":2:{`
 
-	// symfonyHead is how many bytes of a body are scanned to describe its failure.
-	symfonyHead = 1 << 20
+	// symfonyHeadBytes is how many bytes of a body are scanned to describe its failure.
+	symfonyHeadBytes = 1 << 20
 )
 
 var (
@@ -41,16 +41,16 @@ type phpEnvelope struct {
 
 // phpStamps locates the stamps of one class in an envelope.
 type phpStamps struct {
-	class       string
-	from, to    int // they are text[from:to], with their key
-	first, last int // the numbers of their first and last value: see [phpScanner]
+	class                 string
+	from, to              int // they are text[from:to], with their key
+	firstValue, lastValue int // PHP numbers the values of a text, so that references can name them
 }
 
 func (s phpStamps) isFailureStamp() bool { return slices.Contains(failureStamps, s.class) }
 
-// parseEnvelope scans the stamps of an envelope. It returns nil for any other body. property is passed to the
+// parseEnvelope scans the stamps of an envelope. It returns nil for any other body. onMember is passed to the
 // [phpScanner], and may be nil.
-func parseEnvelope(body []byte, property func(name, value string)) *phpEnvelope {
+func parseEnvelope(body []byte, onMember func(name, value string)) *phpEnvelope {
 	var err error
 	if bytes.HasPrefix(body, base64EnvelopePrefix) {
 		body, err = base64.StdEncoding.AppendDecode(nil, body)
@@ -59,27 +59,27 @@ func parseEnvelope(body []byte, property func(name, value string)) *phpEnvelope 
 		return nil
 	}
 	e := &phpEnvelope{phpScanner: phpScanner{
-		text: stripSlashes.Replace(string(body)), broken: err != nil, property: property,
+		text: stripSlashes.Replace(string(body)), broken: err != nil, onMember: onMember,
 	}}
 	e.expect(envelopeStart)
 	e.key() // "stamps"
 	e.expect("a:")
 	e.countAt = e.pos
-	e.values = 2 // the envelope and its array of stamps
+	e.valueCount = 2 // the envelope and its array of stamps
 	for n := e.number(":{"); n > 0 && !e.broken; n-- {
-		s := phpStamps{from: e.pos, first: e.values + 1}
+		s := phpStamps{from: e.pos, firstValue: e.valueCount + 1}
 		s.class = e.key()
 		e.value(0) // the list of this class's stamps
 		s.to = e.pos
-		s.last = e.values
+		s.lastValue = e.valueCount
 		e.stamps = append(e.stamps, s)
 	}
 	e.expect("}")
 	return e
 }
 
-// failed reports whether Symfony has sent the envelope to a failure transport. e may be nil.
-func (e *phpEnvelope) failed() bool {
+// wasSentToFailureTransport reports whether Symfony has sent the envelope to a failure transport. e may be nil.
+func (e *phpEnvelope) wasSentToFailureTransport() bool {
 	return e != nil && slices.ContainsFunc(e.stamps, func(s phpStamps) bool { return s.class == sentStamp })
 }
 
@@ -94,28 +94,28 @@ func (e *phpEnvelope) messageClass() string {
 // cut might change the message: the text is damaged, or has references that cannot be renumbered. It advances the
 // scanner, so call it only once.
 func (e *phpEnvelope) withoutFailureStamps() []byte {
-	miscounted := e.custom // a stamp has a format of its own, so the values in the stamps could not be counted
-	e.key()                // "message"
+	miscounted := e.hasCustomFormat // a stamp has a format of its own, so the values in the stamps could not be counted
+	e.key()                         // "message"
 	e.value(0)
 	e.expect("}")
 	isReadWhole := !e.broken && e.pos == len(e.text)
 	hasMiscountedRefs := miscounted && len(e.refs) > 0
-	if !isReadWhole || e.customRefs || hasMiscountedRefs {
+	if !isReadWhole || e.hasRefsInCustomFormat || hasMiscountedRefs {
 		return nil
 	}
-	cut := slices.DeleteFunc(slices.Clone(e.stamps), func(s phpStamps) bool { return !s.isFailureStamp() })
-	if len(cut) > len(failureStamps) { // a class appears twice, which PHP never writes
+	removed := slices.DeleteFunc(slices.Clone(e.stamps), func(s phpStamps) bool { return !s.isFailureStamp() })
+	if len(removed) > len(failureStamps) { // a class appears twice, which PHP never writes
 		return nil
 	}
 	// Write the new number of classes, and then the text between the cuts.
 	var out strings.Builder
-	out.WriteString(e.text[:e.countAt] + strconv.Itoa(len(e.stamps)-len(cut)) + ":{")
+	out.WriteString(e.text[:e.countAt] + strconv.Itoa(len(e.stamps)-len(removed)) + ":{")
 	from := e.stamps[0].from
-	for _, s := range cut {
-		e.copyRange(&out, from, s.from, cut)
+	for _, s := range removed {
+		e.copyRange(&out, from, s.from, removed)
 		from = s.to
 	}
-	e.copyRange(&out, from, len(e.text), cut)
+	e.copyRange(&out, from, len(e.text), removed)
 	if e.broken {
 		return nil
 	}
@@ -128,20 +128,20 @@ func (e *phpEnvelope) withoutFailureStamps() []byte {
 
 // copyRange copies text[from:to], and renumbers its references, because each value that is cut lowers the numbers of
 // the later ones. A reference to a value that is cut sets e.broken.
-func (e *phpEnvelope) copyRange(out *strings.Builder, from, to int, cut []phpStamps) {
+func (e *phpEnvelope) copyRange(out *strings.Builder, from, to int, removed []phpStamps) {
 	for _, ref := range e.refs {
 		if ref.from < from || ref.to > to {
 			continue
 		}
-		value := ref.value
-		for _, s := range cut {
-			if ref.value > s.last {
-				value -= s.last - s.first + 1
-			} else if ref.value >= s.first {
+		renumbered := ref.value
+		for _, s := range removed {
+			if ref.value > s.lastValue {
+				renumbered -= s.lastValue - s.firstValue + 1
+			} else if ref.value >= s.firstValue {
 				e.broken = true
 			}
 		}
-		out.WriteString(e.text[from:ref.from] + strconv.Itoa(value))
+		out.WriteString(e.text[from:ref.from] + strconv.Itoa(renumbered))
 		from = ref.to
 	}
 	out.WriteString(e.text[from:to])

@@ -9,9 +9,9 @@ import (
 	"regexp"
 )
 
-// maxInflated is how many bytes of an encoded or compressed body are searched for stamps. The stamps come first in a
-// body.
-const maxInflated = 16 << 10
+// maxSearchedBytes is how many bytes of an encoded or compressed body are searched for stamps. The stamps come first in
+// a body.
+const maxSearchedBytes = 16 << 10
 
 // anyStamp matches the namespace of Symfony's stamps, however often its backslashes are escaped.
 var anyStamp = regexp.MustCompile(`Symfony\\+Component\\+Messenger\\+Stamp\\`)
@@ -39,7 +39,7 @@ func StuckCounter(l DeadLetter) string {
 	for name := range h {
 		hidden = hidden || hidesStamps([]byte(h.text(name)))
 	}
-	if hidden && parseEnvelope(l.Body, nil) == nil {
+	if hidden && parseEnvelope(l.Body, nil) == nil { // the default serializer uses base64 too, but its body can be read
 		return symfony.name
 	}
 	return ""
@@ -48,7 +48,7 @@ func StuckCounter(l DeadLetter) string {
 // hidesStamps reports whether data has a stamp of Symfony behind base64, compression or both.
 func hidesStamps(data []byte) bool {
 	// On an error, AppendDecode still returns what it has decoded so far.
-	decoded, _ := base64.StdEncoding.AppendDecode(nil, data[:min(len(data), maxInflated)])
+	decoded, _ := base64.StdEncoding.AppendDecode(nil, data[:min(len(data), maxSearchedBytes)])
 	return anyStamp.Match(decoded) || anyStamp.Match(inflate(decoded)) || anyStamp.Match(inflate(data))
 }
 
@@ -66,6 +66,6 @@ func inflate(data []byte) []byte {
 	if r == nil || err != nil {
 		return nil
 	}
-	start, _ := io.ReadAll(io.LimitReader(r, maxInflated)) // an error is expected if the caller has cut data
+	start, _ := io.ReadAll(io.LimitReader(r, maxSearchedBytes)) // an error is expected if the caller has cut data
 	return start
 }

@@ -54,7 +54,7 @@ func TestRenewBody_leaves_no_stamp_in_a_damaged_envelope_that_is_not_refused(t *
 	for i := range len(whole) {
 		for _, body := range []string{whole[:i], whole[:i] + whole[i+1:], whole[:i] + "9" + whole[i:]} {
 			l := DeadLetter{Body: []byte(body)}
-			if Read(l); Refusal(l) == "" && parseEnvelope(RenewBody(l.Body), nil).failed() {
+			if Read(l); Refusal(l) == "" && parseEnvelope(RenewBody(l.Body), nil).wasSentToFailureTransport() {
 				t.Errorf("the stamp stays in %s", body)
 			}
 		}

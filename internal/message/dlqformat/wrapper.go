@@ -27,19 +27,19 @@ var (
 	}
 	originFields = []string{"originaltopic", "sourcetopic", "origintopic", "originalqueue", "sourcequeue", "originqueue"}
 
-	// Both lists name the payload. One of originalFields suggests a wrapper, but ordinary events have payloadFields too.
-	originalFields = []string{
+	// Both lists name the payload. A distinctive name suggests a wrapper, but ordinary events have the common ones too.
+	distinctivePayloadFields = []string{
 		"originalmessage", "originalpayload", "originalvalue", "originalbody", "originalevent", "originaldata", "originalrecord",
 		"payloadbase64", "valuebase64", "rawpayload", "rawmessage", "rawvalue",
 	}
-	payloadFields = []string{"payload", "value", "body", "data", "event", "message", "record"}
+	commonPayloadFields = []string{"payload", "value", "body", "data", "event", "message", "record"}
 )
 
 // jsonWrapper is the format of a wrapper.
 var jsonWrapper = library{
 	name: "JSON wrapper",
 	read: func(l DeadLetter) (Record, bool) {
-		if w := readWrapper(l); w.certain {
+		if w := readWrapper(l); w.isCertain {
 			return w.record(), true
 		}
 		return Record{}, false
@@ -47,7 +47,7 @@ var jsonWrapper = library{
 	payload: func(l DeadLetter) Payload { return readWrapper(l).unwrap().Payload },
 }
 
-// wrapper is a parsed JSON body. It may still be an ordinary message, unless certain is true.
+// wrapper is a parsed JSON body. It may still be an ordinary message, unless isCertain is true.
 type wrapper struct {
 	letter DeadLetter
 	fields object
@@ -55,7 +55,7 @@ type wrapper struct {
 	error  json.RawMessage // a string or an object, or nil
 	origin string          // the queue or topic in which the message failed, or ""
 
-	certain bool // the fields are enough to treat the body as a wrapper
+	isCertain bool // the fields are enough to treat the body as a wrapper
 }
 
 // readWrapper parses the body of l, unless [canBeWrapper] rules it out. Fields that the user has named come before the
@@ -66,30 +66,30 @@ func readWrapper(l DeadLetter) wrapper {
 		return wrapper{}
 	}
 	w := wrapper{letter: l, fields: parseObject(l.Body)}
-	w.error = namedField(l.Body, settings.Error)
-	w.origin = jsonText(namedField(l.Body, settings.Origin))
-	hasNamedField := w.error != nil || w.origin != ""
+	w.error = configuredField(l.Body, settings.Error)
+	w.origin = jsonText(configuredField(l.Body, settings.Origin))
+	hasConfiguredField := w.error != nil || w.origin != ""
 	if w.error == nil {
 		w.error = w.fields.first(errorFields...)
 	}
 	w.origin = cmp.Or(w.origin, w.fields.text(originFields...))
-	w.certain = hasNamedField || w.showsFailure(settings)
+	w.isCertain = hasConfiguredField || w.showsFailure(settings)
 	w.origin = cmp.Or(w.origin, w.fields.text("topic", "queue")) // last, since such common names do not prove a wrapper
 	return w
 }
 
 // showsFailure reports whether the body has two signs of a wrapper. One is an error. The other is an origin, a Kafka
-// position or one of [originalFields]. If the body has the payload field that the user has named, an error or an origin
-// is enough.
+// position or one of [distinctivePayloadFields]. If the body has the payload field that the user has named, an error or
+// an origin is enough.
 func (w wrapper) showsFailure(settings Custom) bool {
-	if namedField(w.letter.Body, settings.Payload) != nil {
+	if configuredField(w.letter.Body, settings.Payload) != nil {
 		return w.error != nil || w.origin != ""
 	}
 	if w.error == nil {
 		return false
 	}
 	hasKafkaPosition := w.fields.text("topic") != "" && w.fields.text("offset") != ""
-	return w.origin != "" || hasKafkaPosition || w.fields.first(originalFields...) != nil
+	return w.origin != "" || hasKafkaPosition || w.fields.first(distinctivePayloadFields...) != nil
 }
 
 // canBeWrapper is the cheap test before a body is parsed. It is false for a message that the broker has dead-lettered,
@@ -98,10 +98,10 @@ func (w wrapper) showsFailure(settings Custom) bool {
 func canBeWrapper(l DeadLetter, settings Custom) bool {
 	h := table(l.Headers)
 	// An import notes in this header that the broker had dead-lettered the message.
-	imported := strings.HasPrefix(h.text("x-holdfast-error"), fingerprint.NoError)
+	wasDeadLetteredBeforeImport := strings.HasPrefix(h.text("x-holdfast-error"), fingerprint.NoError)
 	brokerHasRecord := l.DeadLettered || h.has("x-death")
-	failedAsItIs := brokerHasRecord && lastDeath(h).text("reason") != "expired"
-	if imported || failedAsItIs {
+	consumerGotThisBody := brokerHasRecord && lastDeath(h).text("reason") != "expired"
+	if wasDeadLetteredBeforeImport || consumerGotThisBody {
 		return false
 	}
 	inBody := func(word string) bool { return bytes.Contains(l.Body, []byte(word)) }
@@ -140,6 +140,6 @@ func (w wrapper) claim() Claim {
 	c := Claim{Queue: w.origin, Moved: true, recordKey: w.unwrap().key}
 	c.Exchange = w.fields.text("originalexchange", "exchange")
 	c.Key = w.fields.text("originalroutingkey", "routingkey")
-	c.KeyOnly = c.Exchange == "" && c.Key != ""
+	c.KeyOnly = c.Exchange == "" && c.Key != "" // the exchange is then unknown, and not the default one
 	return c
 }

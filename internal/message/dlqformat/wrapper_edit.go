@@ -19,25 +19,26 @@ var ErrOutsidePayload = errors.New("that is part of the report of its failure, a
 // ordinary message look like a wrapper.
 func CheckEdit(was, now DeadLetter) error {
 	if !sendsOnlyPayload(was) {
-		if sendsOnlyPayload(now) && !NeedsPayloadField(was) { // allowed if it was an unclear wrapper before
+		// An edit may turn an unclear wrapper into a clear one, but not an ordinary message into a wrapper.
+		if sendsOnlyPayload(now) && !NeedsPayloadField(was) {
 			return errors.New("the message would then pass for a wrapper, and a replay would send only a part of it")
 		}
 		return nil
 	}
-	before := readWrapper(was)
-	after := parseObject(now.Body)
-	payloadName := before.payloadFieldName()
+	oldWrapper := readWrapper(was)
+	newFields := parseObject(now.Body)
+	payloadName := oldWrapper.payloadFieldName()
 	if !isWrapper(now) {
 		// The body still has the wrapper's field for the payload, and the message itself had no field of that name.
-		stillWrapped := after[payloadName] != nil && parseObject(before.unwrap().Body)[payloadName] == nil
+		stillWrapped := newFields[payloadName] != nil && parseObject(oldWrapper.unwrap().Body)[payloadName] == nil
 		if stillWrapped {
 			return errors.New("its wrapper would no longer be recognised, and a replay would send all of it: change only the message inside")
 		}
 		return nil // the edit has replaced the wrapper with the bare message
 	}
-	sentFields := []string{payloadName, "originalheaders", "headers", "originalkey", "key"}
-	for name, value := range after {
-		if !slices.Contains(sentFields, name) && !sameJSON(before.fields[name], value) {
+	fieldsThatReplaySends := []string{payloadName, "originalheaders", "headers", "originalkey", "key"}
+	for name, value := range newFields {
+		if !slices.Contains(fieldsThatReplaySends, name) && !sameJSON(oldWrapper.fields[name], value) {
 			return ErrOutsidePayload
 		}
 	}
@@ -49,8 +50,8 @@ func sendsOnlyPayload(l DeadLetter) bool {
 	if !isWrapper(l) {
 		return false
 	}
-	m := readWrapper(l).unwrap()
-	return m.refusal == "" && !bytes.Equal(m.Body, l.Body)
+	inner := readWrapper(l).unwrap()
+	return inner.refusal == "" && !bytes.Equal(inner.Body, l.Body)
 }
 
 // payloadFieldName returns the name of the top-level field that holds the payload, which may be nested in it. It takes

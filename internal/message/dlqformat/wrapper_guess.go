@@ -9,11 +9,11 @@ import (
 // resemble one, but have too few signs to be unwrapped. [wrapperRefusal] stops the replay of the likely ones, and
 // [MayBeWrapper] makes a wider guess for a warning.
 
-// failureLike matches names for an error that [errorLike] misses, such as "err" or "stacktrace". attemptsLike matches
-// other signs of a failure, such as "retries" or "failed_at".
+// otherErrorName matches names for an error that [errorName] misses, such as "err" or "stacktrace". attemptsName
+// matches other signs of a failure, such as "retries" or "failed_at".
 var (
-	failureLike  = regexp.MustCompile(`(?i)^(last[._-]?)?(err|failure|traceback|stack[._-]?trace)([._-]?(message|msg|text))?$`)
-	attemptsLike = regexp.MustCompile(`(?i)^(attempts?|retries|(retry|attempt)[._-]?count|failed[._-]?at)$`)
+	otherErrorName = regexp.MustCompile(`(?i)^(last[._-]?)?(err|failure|traceback|stack[._-]?trace)([._-]?(message|msg|text))?$`)
+	attemptsName   = regexp.MustCompile(`(?i)^(attempts?|retries|(retry|attempt)[._-]?count|failed[._-]?at)$`)
 )
 
 // MayBeWrapper reports whether the body of l is not recognised as a wrapper, but has an error next to something that
@@ -34,9 +34,9 @@ func (w wrapper) looksLikeReport() bool {
 		switch {
 		case name == "reason": // weak: many ordinary events have a reason and some object
 			hasReason = true
-		case errorLike.MatchString(singular), failureLike.MatchString(singular):
+		case errorName.MatchString(singular), otherErrorName.MatchString(singular):
 			hasError = true
-		case attemptsLike.MatchString(name):
+		case attemptsName.MatchString(name):
 			hasAttempts = true
 		default:
 			hasObject = hasObject || (payloadField{value: value}).isDocument()
@@ -57,7 +57,8 @@ func wrapperRefusal(l DeadLetter) string {
 		return ""
 	}
 	h := table(l.Headers)
-	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" { // the failure is in the headers, not the body
+	// With Holdfast's failure headers, or an error in the user's own headers, the failure is not in the body.
+	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" {
 		return ""
 	}
 	w := readWrapper(l)

@@ -47,6 +47,7 @@ func members(text []byte) (all map[string]json.RawMessage) {
 	return all
 }
 
+// first returns the value of the first of these members that o has, or nil.
 func (o object) first(names ...string) json.RawMessage {
 	for _, name := range names {
 		if v := o[name]; v != nil {
@@ -61,14 +62,16 @@ func (o object) text(names ...string) string { return jsonText(o.first(names...)
 // jsonText reads a string or a number, and returns "" for any other value.
 func jsonText(value json.RawMessage) string {
 	var v any
+	// An object has no text, so it need not be decoded.
 	if len(value) == 0 || value[0] == '{' || !decodeJSON(value, &v) {
 		return ""
 	}
 	return textOf(v)
 }
 
-// namedField returns the first field of body that one of these settings names, or nil.
-func namedField(body []byte, settings []string) json.RawMessage {
+// configuredField returns the first field of body that one of these settings names, such as "body.meta.error", or nil.
+// It skips the settings that name a header.
+func configuredField(body []byte, settings []string) json.RawMessage {
 	for _, setting := range settings {
 		path, isField := strings.CutPrefix(setting, bodyPrefix)
 		if !isField {

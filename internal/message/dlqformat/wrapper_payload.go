@@ -40,44 +40,44 @@ type innerMessage struct {
 
 // payloadField is a value that may be the message.
 type payloadField struct {
-	value    json.RawMessage
-	encoding string // asText, asBase64, or "" if it is not known
-	named    bool   // the user has named this field
+	value        json.RawMessage
+	encoding     string // asText, asBase64, or "" if it is not known
+	isConfigured bool   // the user has named this field, as with --payload-field
 }
 
 // unwrap returns the message with its headers and key, or a refusal.
-func (w wrapper) unwrap() (m innerMessage) {
+func (w wrapper) unwrap() (message innerMessage) {
 	candidates := w.payloadCandidates()
 	switch {
-	case sendsWholeBody() && namedField(w.letter.Body, InUse().Payload) == nil: // a named field would take precedence
-		m.Body = w.letter.Body
-		return m
+	case sendsWholeBody() && configuredField(w.letter.Body, InUse().Payload) == nil: // a named field would take precedence
+		message.Body = w.letter.Body
+		return message
 	case len(candidates) != 1:
-		m.refusal = "it is a wrapper, and the field with the message is missing, null or unclear"
-		return m
-	case !candidates[0].named && w.mayBeEventWithError():
-		m.refusal = "its body has other fields beside the error and the payload, so they may be part of the message"
-		return m
+		message.refusal = "it is a wrapper, and the field with the message is missing, null or unclear"
+		return message
+	case !candidates[0].isConfigured && w.mayBeEventWithError():
+		message.refusal = "its body has other fields beside the error and the payload, so they may be part of the message"
+		return message
 	}
 	field := candidates[0]
 	// The message's headers and key are in the same object as its body. That is the wrapper itself, unless the payload
 	// is a client's whole message.
 	parent := w.fields
-	if inner := parseObject(field.value); !field.named && isClientMessage(inner) {
+	if inner := parseObject(field.value); !field.isConfigured && isClientMessage(inner) {
 		parent = inner
 		field.value = inner.first("value", "content")
 	}
-	m.Body, m.refusal = field.decode()
-	m.Left = propertyFields(parent)
-	m.restoreHeaders(parent.first("originalheaders", "headers"))
+	message.Body, message.refusal = field.decode()
+	message.Left = propertyFields(parent) // left out of a replay
+	message.restoreHeaders(parent.first("originalheaders", "headers"))
 	if parent["properties"] != nil {
-		m.Dropped = append(m.Dropped, "the properties in its wrapper")
+		message.Dropped = append(message.Dropped, "the properties in its wrapper")
 	}
 	if key := parent.first("originalkey", "key"); key != nil && IsKafkaRecord(w.letter.Headers) {
-		payloadWasBase64 := base64.StdEncoding.EncodeToString(m.Body) == jsonText(field.value)
-		m.restoreKey(key, w.letter.Key, payloadWasBase64)
+		payloadWasBase64 := base64.StdEncoding.EncodeToString(message.Body) == jsonText(field.value)
+		message.restoreKey(key, w.letter.Key, payloadWasBase64)
 	}
-	return m
+	return message
 }
 
 // reportField matches the name of a field that describes a failure, such as "lasterror", or where it happened, such as
@@ -88,31 +88,31 @@ var reportField = regexp.MustCompile(`error|exception|fail|reason|stack|trace|re
 // mayBeEventWithError reports whether the body may be the event itself, to which retry code has added the error, as in
 // JavaScript's {...event, error}. The sign is a field that is neither the payload nor about the failure.
 func (w wrapper) mayBeEventWithError() bool {
-	if w.fields.first(originalFields...) != nil {
+	if w.fields.first(distinctivePayloadFields...) != nil {
 		return false
 	}
-	others := maps.Clone(w.fields)
-	if !(payloadField{value: others["message"]}).isDocument() { // then it is a sentence about the error
-		delete(others, "message")
+	unexplained := maps.Clone(w.fields)
+	if !(payloadField{value: unexplained["message"]}).isDocument() { // then it is a sentence about the error
+		delete(unexplained, "message")
 	}
 	for _, setting := range slices.Concat(InUse().Error, InUse().Origin) { // fields that the user has named
 		name, _, _ := strings.Cut(strings.TrimPrefix(setting, bodyPrefix), ".")
-		delete(others, normalName(name))
+		delete(unexplained, normalName(name))
 	}
-	maps.DeleteFunc(others, func(name string, _ json.RawMessage) bool { return reportField.MatchString(name) })
-	return len(others) > 1 // one is the payload
+	maps.DeleteFunc(unexplained, func(name string, _ json.RawMessage) bool { return reportField.MatchString(name) })
+	return len(unexplained) > 1 // one is the payload
 }
 
 // payloadCandidates returns the fields that may hold the message: the one that the user has named, or else those of
-// [originalFields], or else those of [payloadFields].
+// [distinctivePayloadFields], or else those of [commonPayloadFields].
 func (w wrapper) payloadCandidates() (found []payloadField) {
 	for _, setting := range InUse().Payload {
-		if value := namedField(w.letter.Body, []string{setting}); value != nil {
+		if value := configuredField(w.letter.Body, []string{setting}); value != nil {
 			_, encoding, _ := strings.Cut(setting, ":")
-			return []payloadField{{value: value, encoding: encoding, named: true}}
+			return []payloadField{{value: value, encoding: encoding, isConfigured: true}}
 		}
 	}
-	for _, names := range [][]string{originalFields, payloadFields} {
+	for _, names := range [][]string{distinctivePayloadFields, commonPayloadFields} {
 		for _, name := range names {
 			field := payloadField{value: w.fields[name]}
 			if strings.HasSuffix(name, asBase64) {
@@ -121,7 +121,8 @@ func (w wrapper) payloadCandidates() (found []payloadField) {
 			if field.value == nil {
 				continue
 			}
-			nameIsEnough := name == "payload" || slices.Contains(originalFields, name)
+			// A common name, such as "message" or "value", counts only if its value is a JSON object or array.
+			nameIsEnough := name == "payload" || slices.Contains(distinctivePayloadFields, name)
 			if nameIsEnough || field.isDocument() {
 				found = append(found, field)
 			}
@@ -200,7 +201,7 @@ func decodeIfBuffer(value json.RawMessage) []byte {
 // NeedsPayloadField reports whether a replay refuses l until the user says where its message is, or how it is encoded,
 // with [Custom].Payload.
 func NeedsPayloadField(l DeadLetter) bool {
-	if PayloadOf(l).unclear || wrapperRefusal(l) != "" {
+	if PayloadOf(l).encodingIsUnclear || wrapperRefusal(l) != "" {
 		return true
 	}
 	return isWrapper(l) && readWrapper(l).unwrap().refusal != ""

@@ -20,26 +20,26 @@ func propertyFields(o object) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return o[name] == nil })
 }
 
-// restorable matches the name of a header that a replay may restore. The name must have a lower-case letter, because
-// RabbitMQ and RocketMQ route a message by names in capitals, such as CC.
-var restorable = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
+// restorableHeaderName matches the name of a header that a replay may restore. The name must have a lower-case letter,
+// because RabbitMQ and RocketMQ route a message by names in capitals, such as CC.
+var restorableHeaderName = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
 
 // restoreHeaders sets m.Headers from the JSON object in which the wrapper has saved them.
 func (m *innerMessage) restoreHeaders(saved json.RawMessage) {
-	all := members(saved)
-	lost := all == nil && saved != nil && string(saved) != "[]" // there are headers, but they are not an object
+	headers := members(saved)
+	someAreLost := headers == nil && saved != nil && string(saved) != "[]" // there are headers, but they are not an object
 	m.Headers = map[string]any{}
-	for name, value := range all {
+	for name, value := range headers {
 		isReserved := CheckName(name) != nil || strings.HasPrefix(strings.ToLower(name), "nats-")
 		if isReserved || FailureField(name) { // these are not the producer's data, so they do not count as lost
 			continue
 		}
 		text := cmp.Or(jsonText(value), string(decodeIfBuffer(value)))
-		hasSeparator := strings.ContainsAny(text, "\r\n\x01\x02") // those of headers on NATS and on RocketMQ
-		isListOrTable := text == string(value) && isJSONContainer(value)
+		hasSeparator := strings.ContainsAny(text, "\r\n\x01\x02")        // those of headers on NATS and on RocketMQ
+		isListOrTable := text == string(value) && isJSONContainer(value) // a Buffer's text differs, since it was decoded
 		switch {
-		case !restorable.MatchString(name), hasSeparator, isListOrTable:
-			lost = true
+		case !restorableHeaderName.MatchString(name), hasSeparator, isListOrTable:
+			someAreLost = true
 		case value[0] == '{': // a Buffer
 			m.Headers[name] = text
 		default:
@@ -48,7 +48,7 @@ func (m *innerMessage) restoreHeaders(saved json.RawMessage) {
 			m.Headers[name] = headerValue(scalar)
 		}
 	}
-	if lost {
+	if someAreLost {
 		m.Dropped = append(m.Dropped, "some headers in its wrapper")
 	}
 }

@@ -21,7 +21,8 @@ var (
 	springFix string
 )
 
-// stockPages has the start and the end of the title that each framework's page gets, and the code to suggest.
+// stockPages describes each framework's page: prefix and suffix begin and end its group's title, and fix is the code to
+// suggest.
 var stockPages = []struct{ prefix, suffix, fix string }{
 	{"The server encountered an internal error and was unable", "error in the application.", flaskFix},
 	{"Internal Server Error", "Internal Server Error", fastAPIFix + "\n" + expressFix},

@@ -31,8 +31,8 @@ type reportNode struct {
 	field, rule, message string
 }
 
-// set notes a member of the object, if name is one of the usual keys. rest is the text after name.
-func (n *reportNode) set(name, rest string) {
+// noteMember notes a member of the object, if name is one of the usual keys. rest is the text after name.
+func (n *reportNode) noteMember(name, rest string) {
 	if !fieldKeys[name] && !ruleKeys[name] && !messageKeys[name] {
 		return
 	}
@@ -58,34 +58,34 @@ func listedViolations(text string) (found []string) {
 	if !strings.Contains(text, "[") || !strings.Contains(text, "{") {
 		return nil
 	}
-	open := []reportNode{{}} // a stack, whose first node represents the text outside all brackets
-	for i := 0; i < len(text) && len(found) < maxViolations && len(open) < maxViolations; i++ {
-		last := len(open) - 1
+	unclosed := []reportNode{{}} // a stack, whose first node represents the text outside all brackets
+	for i := 0; i < len(text) && len(found) < maxViolations && len(unclosed) < maxViolations; i++ {
+		innermost := len(unclosed) - 1
 		switch text[i] {
 		case '{', '[':
-			open = append(open, reportNode{isList: text[i] == '['})
+			unclosed = append(unclosed, reportNode{isList: text[i] == '['})
 		case '}', ']':
-			found = open[last].appendTo(found)
-			open = open[:max(last, 1)]
+			found = unclosed[innermost].appendViolation(found)
+			unclosed = unclosed[:max(innermost, 1)] // a stray closing bracket must not remove the first node
 		default:
 			n := wordLength(text[i:])
-			inListedObject := last > 0 && open[last-1].isList && !open[last].isList
+			inListedObject := innermost > 0 && unclosed[innermost-1].isList && !unclosed[innermost].isList
 			if inListedObject {
-				open[last].set(text[i:i+n], text[i+n:])
+				unclosed[innermost].noteMember(text[i:i+n], text[i+n:])
 			}
-			i += max(n-1, 0)
+			i += max(n-1, 0) // to the word's last byte
 		}
 	}
-	for _, n := range open { // if the text was cut inside the first violation, use what there is of it
+	for _, n := range unclosed { // if the text was cut inside the first violation, use what there is of it
 		if len(found) == 0 {
-			found = n.appendTo(found)
+			found = n.appendViolation(found)
 		}
 	}
 	return found
 }
 
-// appendTo adds the violation of n, if n has a field and a rule or a message.
-func (n *reportNode) appendTo(found []string) []string {
+// appendViolation adds the violation of n, if n has a field and a rule or a message.
+func (n *reportNode) appendViolation(found []string) []string {
 	if rule := cmp.Or(n.rule, n.message); n.hasField && rule != "" {
 		return append(found, violation(n.field, rule))
 	}

@@ -34,6 +34,7 @@ func (p *Plan) WarnsOfOverflow(s *Status) (warns bool) {
 // AcceptOverflow records that a person knows that a replay may push live messages out of a full queue.
 // [Plans.AcceptRisks] does that for any risk.
 func (ps Plans) AcceptOverflow(ctx context.Context, id int64, by Act) error {
+	// "start" is the verb for the error if the plan is in another stage.
 	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *planRecord) error {
 		if !p.OverflowKnown {
 			p.OverflowKnown = true
@@ -62,6 +63,7 @@ var dropsOldestSentence = regexp.MustCompile(`drops its oldest messages at (?:a 
 
 // rules returns the queue's rules. If the sighting has its limits only as sentences, it parses those.
 func (s *Sighting) rules() QueueRules {
+	// Typed says that Rules is complete.
 	if s.Typed {
 		return s.Rules
 	}

@@ -142,6 +142,7 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 	if err != nil {
 		return nil, err
 	}
+	// The database adds the places where deleted data may survive its purge.
 	e.Remains = append(e.Remains, s.db.Unpurged()...)
 	var scannedTo int64
 	for {

@@ -52,6 +52,7 @@ func (e *eraser) scrubTexts(t *tx) error {
 		}
 		e.scrubColumn(t, rows("{groups}", "id = ANY($1)", e.related.groups), "record", recordScrubber[groupRecord](t, matcher))
 		notes := rows("{settings}", "name = ANY($1)", notesKeys(e.related.groups))
+		// Settings are of many kinds. Condition selects those that are scrubbed with their group.
 		notes.where += " AND " + failuredb.ScrubWithGroup.Condition()
 		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, matcher))
 		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, matcher))

@@ -147,6 +147,7 @@ func (mg *messageGrouper) partFor(g *groupRecord, reading fingerprint.Group, sou
 	// A part's title has the value in place of the #. It inherits the notes of the whole.
 	part := mg.create(&groupRecord{
 		ID: id, Title: reading.Title[:value.At] + value.Text + reading.Title[value.At+1:],
+		// Mixed says that the title is not simply that of the error.
 		Mixed: true, Notes: g.Notes, WholeTitle: g.unsplitTitle(),
 	}, nil, source)
 	if part.ID == id { // create may have returned the overflow group instead

@@ -29,6 +29,7 @@ func countWaitingGroups(t *tx) (list GroupList) {
 // countGroups returns the groups of the messages that match, largest first. Joined groups count as one. They have only
 // their ids, counts and Spans: [describeGroups] adds the rest.
 func countGroups(t *tx, f Filter) (list GroupList, err error) {
+	// A search for a list, in which queue:TOPIC also selects the consumer groups of that topic.
 	s, err := newReadingSearch(t, f)
 	if err != nil {
 		return list, err

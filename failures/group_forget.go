@@ -86,6 +86,7 @@ func forgetQuotes(t *tx, quotes []groupQuote) {
 			g.uncountValues(quote.countedIn.Values)
 		}
 		for _, id := range []string{quote.group, quote.root, quote.countedIn.ID} {
+			// Mask only if both this group and the one that had the message are empty now.
 			if g := groups[id]; g != nil && !hasMessages[id] && !hasMessages[quote.group] {
 				g.mask(quote.words)
 			}

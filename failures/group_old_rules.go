@@ -68,6 +68,7 @@ func (mg *messageGrouper) oldPatternGroup(m *parsedMessage) *groupRecord {
 // rules. The result is zero if there is none. Newer rules may make one group for errors that had several. The new group
 // was joined to only one of those, so the others must go on getting their failures directly.
 func (mg *messageGrouper) oldGroupToUseInstead(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
+	// MayHaveMoved is a cheap test of whether any newer rule acts on this error.
 	if m.keptInOldGroup || !fingerprint.MayHaveMoved(m.errorText) {
 		return oldGroup{}
 	}

@@ -143,6 +143,7 @@ func notifiedTitle(t *tx, id string) string {
 	if len(sample) == 0 {
 		return ""
 	}
+	// The sample has the lowest number first.
 	newest := parseMessages(sample[len(sample)-1:])[0]
 	// If the group that gave the title has no message left, nothing shows which of its words are hidden. Use the title
 	// of a joined group's message then. A title that is just that one with more # in it can stay.

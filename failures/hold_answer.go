@@ -62,6 +62,7 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 	var answers []holdAnswer
 	for _, in := range request.Sources {
 		answer := s.readHold(readCtx, request, in)
+		// A plan's sender knows whether the consumers' reports can reach it from this broker.
 		answer.Unreported = !s.newSender().hearsOutcomes(s.brokers[in.Broker])
 		answers = append(answers, answer)
 	}

@@ -57,6 +57,7 @@ func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 // judge applies the filter to a held message. b has its group and queues, as the [bin] of a stored message would. The
 // filter may name groups that the store does not know. unstoredGroups lists those to which the message belongs.
 func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, unstoredGroups []string) {
+	// The filter sees the message without its hidden values.
 	visible := s.visiblePart(m, b, rules)
 	isInGroup := func(idPrefix string) bool {
 		return strings.HasPrefix(b.group, idPrefix) || strings.HasPrefix(b.root, idPrefix)

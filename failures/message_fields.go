@@ -38,6 +38,7 @@ func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[
 			}
 		}
 		var inScope []int64
+		// The two queries may share a round trip.
 		t.Together(func() { inScope = seqsInScope(t, seqs) }, func() { loaded = loadMessages(t, seqs) })
 		loaded = slices.DeleteFunc(loaded, func(m storedMessage) bool { return !slices.Contains(inScope, m.seq) })
 		rules = loadPolicy(t).Hide.rules()
@@ -119,6 +120,7 @@ func (ms Messages) comparedByFilter(ctx context.Context, f Filter, listed []Summ
 		if err != nil {
 			return err
 		}
+		// The values are shown, so credentials within them must be masked too.
 		s.printsValues = true
 		for _, m := range listed {
 			s.eachVisible(t, []int64{m.Number}, func(seq int64, b *namedBin, visible *filter.Message) {

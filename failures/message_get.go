@@ -75,6 +75,7 @@ func findWithSameID(t *tx, m *parsedMessage) (_ Summary, sameID []int64, _ error
 	for len(seqs) < maxCandidates && !indexReader.ended() {
 		seqs = append(seqs, indexReader.candidates(t, maxCandidates)...)
 	}
+	// Load only the bins of the message and its candidates.
 	s.findBuckets(t, `AND b.id IN (SELECT bin FROM {states} WHERE seq = ANY($2))`, seqs)
 	found := s.summaries(t, []int64{m.seq})
 	if len(found) == 0 {

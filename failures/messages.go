@@ -122,6 +122,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		s.cursor = min(s.cursor, p.below())
 		seqs := s.take(t, p.size()+1)
 		found.Page = pageFrom(s.summaries(t, seqs), p, func(m Summary) int64 { return m.Number })
+		// These are stored, but not grouped and indexed yet.
 		found.Unread = t.Counters[counterArrived] - t.Counters[counterGrouped]
 		if found.Next == 0 && !s.ended() { // the time has run out
 			found.Next = s.cursor

@@ -166,7 +166,7 @@ func (m *Mirror) readLoop(ctx context.Context) {
 			findErr := m.findQueues(ctx)
 			m.readAll(ctx, findErr, request)
 		case request := <-m.samples:
-			m.sample(ctx, request)
+			m.answerSample(ctx, request)
 		case <-time.After(pause):
 			began := time.Now()
 			for _, q := range m.allQueues() {

@@ -33,11 +33,11 @@ type mirroredQueue struct {
 
 type mirrorState struct {
 	MirrorQueue
-	source     MirrorSource // from the last listing
-	watchUntil time.Time    // until then, the mirror polls the queue for changes after a replay
-	removedAt  time.Time    // when a plan last took messages out of the queue
-	failed     bool         // the last read has failed
-	bytes      int          // the size of its copies
+	source         MirrorSource // from the last listing
+	watchUntil     time.Time    // until then, the mirror polls the queue for changes after a replay
+	removedAt      time.Time    // when a plan last took messages out of the queue
+	lastReadFailed bool
+	bytes          int // the size of its copies
 }
 
 func (s mirrorState) mayHaveLiveWork() bool { return s.source.Check != nil }
@@ -75,12 +75,13 @@ func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
 	if sideEffect, _ := state.source.sideEffect(ctx, described); sideEffect != "" {
 		return
 	}
-	if described.Messages != state.Messages || described.Approximate || state.failed {
+	if described.Messages != state.Messages || described.Approximate || state.lastReadFailed {
 		q.refresh(ctx, readRequest{})
 	}
-	if q.snapshot().failed {
+	if q.snapshot().lastReadFailed {
 		return
 	}
+	// seen_at records that the queue is watched.
 	_ = q.db.write(ctx, "reporting", func(t *tx) error { // if this fails, a trial only waits longer
 		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.Now), q.queueID)
 		return nil

@@ -38,7 +38,7 @@ func (q *mirroredQueue) refresh(ctx context.Context, request readRequest) {
 	if err := q.read(ctx, request); err != nil {
 		q.update(func(s *mirrorState) {
 			s.Problem = sanitize(err.Error(), maxNote)
-			s.failed = true
+			s.lastReadFailed = true
 		})
 	}
 }
@@ -62,7 +62,7 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 		s.SideEffect = sideEffect
 		s.NeedsConsent = skip
 		s.Problem = ""
-		s.failed = false
+		s.lastReadFailed = false
 	})
 	r := &mirrorRead{
 		mirroredQueue: q,

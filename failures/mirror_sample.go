@@ -64,8 +64,8 @@ func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (curren
 	return current
 }
 
-// sample answers a [sampleRequest].
-func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
+// answerSample answers a [sampleRequest].
+func (m *Mirror) answerSample(ctx context.Context, request sampleRequest) {
 	// The mirror inside serve gets its list of queues from the server, which reports its own errors. Any other mirror
 	// would have to list the whole broker, so it keeps its list.
 	if m.unattended {
@@ -98,7 +98,7 @@ func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
 // may have live work.
 func (q *mirroredQueue) readIfOutdated(ctx context.Context, described readcost.Queue) {
 	state := q.snapshot()
-	isOutdated := described.Messages != state.Messages || state.Newer > 0 || state.failed
+	isOutdated := described.Messages != state.Messages || state.Newer > 0 || state.lastReadFailed
 	if isOutdated && !state.mayHaveLiveWork() && described.IsHarmlessToRead(ctx) {
 		q.refresh(ctx, readRequest{})
 	}

@@ -48,8 +48,9 @@ type Notifier interface {
 	Notify(ctx context.Context, d Digest) error
 }
 
-// about returns n with Broker set if all sources are on one broker, and with Queue set if they all have one name.
-func (n Notification) about(sources []Source) Notification {
+// withBrokerAndQueue returns n with Broker set if all sources are on one broker, and with Queue set if they all have
+// one name.
+func (n Notification) withBrokerAndQueue(sources []Source) Notification {
 	if len(sources) == 0 {
 		return n
 	}
@@ -81,7 +82,7 @@ func (p *planRecord) stopNotification(t *tx) Notification {
 		ID: fmt.Sprintf("plan_stopped/%d/%s", p.ID, p.ChangedAt.Format(time.RFC3339Nano)), Kind: "plan_stopped", Plan: p.ID,
 		Text:  fmt.Sprintf("Plan %d, started by %s, has stopped with %s to go", p.ID, p.Starter, textfmt.Amount(p.ToGo(), "message")),
 		Owner: joinOwners(owners), Link: fmt.Sprint("plans/", p.ID), Team: t.teamOfAll(sources),
-	}.about(sources)
+	}.withBrokerAndQueue(sources)
 }
 
 // approvalNotification says that a plan waits for approval. It has the same owners and link as the plan's stop.

@@ -40,12 +40,12 @@ type notificationRecord struct {
 
 // notificationSender announces incidents to one receiver, once for all servers of a store.
 type notificationSender struct {
-	watcher *incidentWatcher
-	key     string // names the receiver, and the setting with its [notificationRecord]
-	team    string // empty unless the receiver is a team's own
-	to      Notifier
-	hears   func(team string) bool // whether it gets the incidents of a team
-	logger  *slog.Logger
+	watcher    *incidentWatcher
+	key        string // names the receiver, and the setting with its [notificationRecord]
+	team       string // empty unless the receiver is a team's own
+	to         Notifier
+	coversTeam func(team string) bool // whether it gets the incidents of a team
+	logger     *slog.Logger
 }
 
 func receiverKey(name, team string) string {
@@ -58,7 +58,7 @@ func (s *notificationSender) concerns(e *incident.Entry) bool {
 	if e.Kind == incident.WebhookFailing {
 		return s.team == "" && e.Key != incident.WebhookFailing+"/"+s.key
 	}
-	return s.hears(e.Team)
+	return s.coversTeam(e.Team)
 }
 
 // subscribe adds the receiver to the open incidents that concern it, by an entry in Told, where an incident records

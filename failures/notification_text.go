@@ -194,7 +194,7 @@ func (nt *notificationTexts) notification(a announcement, mainError incident.Mai
 	subject := a.subject()
 	n := Notification{
 		ID: a.ID, Kind: a.Kind, Incident: a.entry.ID(), Site: nt.site, Group: mainError.Group, Plan: subject.Plan, Owner: subject.Owner, Team: subject.Team,
-	}.about(sourcesOfIncident(&subject))
+	}.withBrokerAndQueue(sourcesOfIncident(&subject))
 	if nt.consoleURL != "" {
 		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + a.entry.AlarmLink()
 	}

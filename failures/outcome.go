@@ -142,6 +142,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		if to != Done {
 			p.Trial.Error = updated.note
 		}
+		// If the consumer will retry the copy after a delay, the trial waits for that.
 		p.trial().expectRetry(t, it.message.state, report.Fate)
 		it.message.hadOutcome = it.hasOutcome()
 		byNewState[to] = append(byNewState[to], it.message)

@@ -101,6 +101,7 @@ func (pb *planBuilder) mayKeepEdit(t *tx, m *parsedMessage) bool {
 		pb.earlierEdits = append([]*planRecord{}, editing...)
 	}
 	return slices.ContainsFunc(pb.earlierEdits, func(p *planRecord) bool {
+		// unmarked has the plan and the original of each failed copy that was recognised.
 		isKnownCopy := pb.originals.unmarked[from.seq].plan == p.ID
 		return isKnownCopy || p.mayHaveEditIn(m.entry.OriginQueue, from.arrivedAt)
 	})
@@ -114,6 +115,7 @@ const failuresOfQueue = ` FROM {facts} f JOIN {states} s ON s.seq = f.seq JOIN {
 // usual that they would fail the [Trial]. Otherwise n is 0. It is also 0 once the trial has had any outcome, or if a
 // person has waived the trial.
 func (p trialView) unexplainedFailures(t *tx, since time.Time) (queue string, n int64) {
+	// Heard counts the copies that have had an outcome.
 	if p.Trial.Heard > 0 || p.Trial.Waived {
 		return "", 0
 	}

@@ -47,7 +47,7 @@ func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker,
 	add := func(name, team string, to Notifier, hears func(string) bool) {
 		if to != nil {
 			w.receivers = append(w.receivers, &notificationSender{
-				watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team),
+				watcher: w, key: receiverKey(name, team), team: team, to: to, coversTeam: hears, logger: withTeam(logger, team),
 			})
 		}
 	}
@@ -258,7 +258,7 @@ func (w *incidentWatcher) sourcesOf(t *tx, receiver *notificationSender) []incid
 			all = append(all, Source(source))
 		}
 	}
-	return incidentSources(slices.DeleteFunc(all, func(source Source) bool { return !receiver.hears(t.teamOf(source)) }))
+	return incidentSources(slices.DeleteFunc(all, func(source Source) bool { return !receiver.coversTeam(t.teamOf(source)) }))
 }
 
 // SetDefaultConsoleURL sets where links lead without [ServerConfig].ConsoleURL. Call it before [Server.Run].

@@ -27,10 +27,10 @@ func asksForCompletion(args []string) bool {
 // belongs from each command's usage line and from the names of its flags, so a new command needs no entry here.
 func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
-		includeOwn := name == "from" // --from may name one of Holdfast's own queues, such as orders.parked
+		includeHoldfastQueues := name == "from" // --from may name one of Holdfast's own queues, such as orders.parked
 		// This fails for a flag that cmd does not have.
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeOwn)), cobra.ShellCompDirectiveNoFileComp
+			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeHoldfastQueues)), cobra.ShellCompDirectiveNoFileComp
 		})
 	}
 	_, operands, _ := strings.Cut(cmd.Use, " ")
@@ -50,7 +50,7 @@ func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 // term such as queue:orders.
 func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, args []string, typed string) []string {
 	const queueTerm = "queue:"
-	const includeOwn = false // see completeQueueNames
+	const includeHoldfastQueues = false
 	takesSeveralQueues := strings.Contains(operands, "Q…")
 	switch {
 	case strings.Contains(operands, "FILTER"):
@@ -58,14 +58,14 @@ func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, 
 			if !strings.HasPrefix(typed, queueTerm) {
 				return nil
 			}
-			return completionsWithPrefix(typed, queueTerm, completeQueueNames(r, cmd, includeOwn))
+			return completionsWithPrefix(typed, queueTerm, completeQueueNames(r, cmd, includeHoldfastQueues))
 		}
 	case takesSeveralQueues, operands == "Q", strings.HasSuffix(operands, "Q ID"):
 		return func(cmd *cobra.Command, args []string, typed string) []string {
 			if len(args) > 0 && !takesSeveralQueues {
 				return nil
 			}
-			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeOwn))
+			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, includeHoldfastQueues))
 		}
 	}
 	return nil
@@ -96,9 +96,9 @@ func asASCII(r rune) rune {
 }
 
 // completeQueueNames returns the queue names that RabbitMQ's management API and the failure store (Holdfast's database
-// of failed messages) report within completionTimeout. With includeOwn, it includes the queues that Holdfast creates,
+// of failed messages) report within completionTimeout. includeHoldfastQueues adds the queues that Holdfast creates,
 // such as orders.parked. It does not open the broker, because that would start an embedded one.
-func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool) (names []string) {
+func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeHoldfastQueues bool) (names []string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	flagValue := func(name string) string {
@@ -110,7 +110,7 @@ func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool)
 	answers := make(chan []string, 2)
 	go func() { answers <- api.QueueNames(ctx, r) }()
 	go func() { answers <- db.QueueNames(ctx, r) }()
-	for range cap(answers) {
+	for range cap(answers) { // one from each goroutine
 		select {
 		case answer := <-answers:
 			names = append(names, answer...)
@@ -121,6 +121,6 @@ func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool)
 		if topology.ServerNamed(name) { // such as amq.gen-…
 			return true
 		}
-		return !includeOwn && topology.Namespace(r.Namespace).Place(name) != "" // Place is "" for others' queues
+		return !includeHoldfastQueues && topology.Namespace(r.Namespace).Place(name) != "" // Place is "" for others' queues
 	})
 }

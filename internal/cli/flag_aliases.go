@@ -22,9 +22,9 @@ var flagAliases = map[string]string{
 
 func addFlagAliases(cmd *cobra.Command) {
 	// Under holdfast doctor and holdfast outbox, --watch is a flag of its own, and no alias of --wait.
-	family, _, _ := strings.Cut(pathOf(cmd), " ")
+	topCommand, _, _ := strings.Cut(pathOf(cmd), " ")
 	visibleName := func(name string) string {
-		if name == "watch" && (family == "doctor" || family == "outbox") {
+		if name == "watch" && (topCommand == "doctor" || topCommand == "outbox") {
 			return name
 		}
 		return cmp.Or(flagAliases[name], name)

@@ -10,7 +10,7 @@ import (
 )
 
 // These checks refuse a command line that the flag parser accepts, but that would do something other than the user
-// meant. Most of them guard against a shell variable that a script has not set. NewRoot runs them before each command.
+// meant. Most of them guard against a shell variable that a script has not set. prepareRun calls them.
 
 // scopeFlags are the flags that limit what a command changes, or say where it acts. Their
 // zero value means "no limit" or "the default".

@@ -23,17 +23,17 @@ func explainFlagError(cmd *cobra.Command, commandLine []string, err error) error
 	}
 	err = fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	name := strings.ReplaceAll(unknown.GetSpecifiedName(), "_", "-")
-	for _, u := range usualFlags {
-		if hasWord(u.names, name) && u.appliesTo(cmd) {
-			err = fmt.Errorf("%w\n%s", err, u.advice)
+	for _, hint := range flagHints {
+		if hasWord(hint.names, name) && hint.appliesTo(cmd) {
+			err = fmt.Errorf("%w\n%s", err, hint.advice)
 		}
 	}
 	return err
 }
 
-// appliesTo reports whether the advice of u fits cmd. usual_words.go has the table of such advice.
-func (u usualFlag) appliesTo(cmd *cobra.Command) bool {
-	return u.where == pathOf(cmd) || flagNamed(cmd, u.where) != nil
+// appliesTo reports whether the hint fits cmd. usual_words.go has the table of such hints.
+func (hint flagHint) appliesTo(cmd *cobra.Command) bool {
+	return hint.where == pathOf(cmd) || flagNamed(cmd, hint.where) != nil
 }
 
 // plainFlagName matches a name that is safe to quote in an error.

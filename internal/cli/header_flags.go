@@ -49,10 +49,10 @@ func addHeaderFlags(root *cobra.Command) {
 	}
 }
 
-// useHeaderFlags reads the headerFlags, or else their environment variables, and wraps cmd.RunE. While the command
-// runs, this process then reads dead letters by those headers. It also uses the headers and the schema registries in
-// the file of HOLDFAST_CONFIG.
-func useHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
+// wrapRunWithHeaderFlags reads the headerFlags, or else their environment variables, and wraps cmd.RunE. While the
+// command runs, this process then reads dead letters by those headers. It also uses the headers and the schema
+// registries in the file of HOLDFAST_CONFIG.
+func wrapRunWithHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 	var custom dlqformat.Custom
 	for _, f := range headerFlags {
 		given, _ := cmd.Flags().GetStringArray(f.name) // empty if cmd lacks the flag; the variable still applies

@@ -25,14 +25,14 @@ const (
 func addHelp(root *cobra.Command, r *cmdutil.Runtime) {
 	prepareHelp(root)
 	help := newHelpCommand(root)
-	all := help.Flags().Bool("all", false, "list all commands")
+	listsAll := help.Flags().Bool("all", false, "list all commands")
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
 		width := maxHelpWidth
 		if terminalWidth := r.TextWidth(); terminalWidth != 0 {
 			width = min(max(terminalWidth, minHelpWidth), maxHelpWidth)
 		}
 		page := helpPage{cmd.OutOrStdout(), width, r.Heading}
-		if cmd.HasParent() || *all {
+		if cmd.HasParent() || *listsAll {
 			page.write(cmd)
 			return
 		}
@@ -76,7 +76,7 @@ func (p helpPage) write(cmd *cobra.Command) {
 	if len(CommonFlags(cmd)) > 0 {
 		firstTitle = commonFlagsTitle
 	}
-	groups := groupFlags(cmd)
+	groups := groupFlags(cmd) // has a set for each title, even an empty one
 	first := slices.IndexFunc(groups, func(group *pflag.FlagSet) bool { return group.Name() == firstTitle })
 	p.section(firstTitle+":", p.flags(groups[first]))
 	for _, group := range cmd.Groups() {
@@ -134,7 +134,7 @@ func (p helpPage) flags(group *pflag.FlagSet) string {
 func reflow(text string, width int) string {
 	var lines []string
 	paragraph := ""
-	for line := range strings.SplitSeq(text+"\n", "\n") {
+	for line := range strings.SplitSeq(text+"\n", "\n") { // the added empty line ends the last paragraph
 		if line != "" && line[0] != ' ' && line[0] != '\t' {
 			paragraph += line + " "
 			continue

@@ -47,6 +47,7 @@ var examples = map[string][]string{
 
 const exampleRowID = "0193a5c2-7b1e-7c3d-9f20-5d8e4a6b1c07"
 
+// exampleOf returns the entry of cmd in examples, laid out as cobra's Example.
 func exampleOf(cmd *cobra.Command) string {
 	var lines []string
 	for _, rest := range examples[pathOf(cmd)] {

@@ -45,10 +45,10 @@ func CommonFlags(cmd *cobra.Command) []string { return strings.Fields(commonFlag
 
 // flagGroups are the headings under which the help lists flags, each with the names of its flags in order.
 //
-// Some names mean different things in different commands. So a group may have a marker, and then applies only to the
-// commands that have the flag of that name. For example, --timeout is under "Retries" only if the command has --laps.
-var flagGroups = []struct{ title, marker, names string }{
-	{commonFlagsTitle, "", ""},
+// Some names mean different things in different commands. So a group may apply only to the commands that have its
+// requiredFlag. For example, --timeout is under "Retries" only if the command has --laps.
+var flagGroups = []struct{ title, requiredFlag, names string }{
+	{commonFlagsTitle, "", ""}, // its names are in commonFlagNames
 	{plainFlagsTitle, "", "queue http exec worker config file dry-run why limit wait rate columns"},
 	{selectFlagsTitle, "", "filter group id since older-than"},
 	{"Change the messages", "rename", "set remove rename convert move edit body set-header remove-header by"},
@@ -82,7 +82,7 @@ func groupOf(cmd *cobra.Command, f *pflag.Flag) string {
 		if g.title == selectFlagsTitle || g.title == globalFlagsTitle {
 			continue // the switch above decides on these two; their lists of names only sort them
 		}
-		applies := g.marker == "" || cmd.Flag(g.marker) != nil
+		applies := g.requiredFlag == "" || cmd.Flag(g.requiredFlag) != nil
 		if applies && slices.Contains(strings.Fields(g.names), f.Name) {
 			return g.title
 		}

@@ -24,7 +24,7 @@ func checkOutputFlag(cmd *cobra.Command, output string) error {
 	switch {
 	case output == cmdutil.OutputText, output == cmdutil.OutputJSON:
 		return nil
-	case output != cmdutil.OutputCSV:
+	case output != cmdutil.OutputCSV: // %.8q quotes only the first 8 characters
 		return fmt.Errorf("--output must be text or json, not %.8q; a list also takes csv", output)
 	case !slices.Contains(csvCommands, pathOf(cmd)):
 		return fmt.Errorf("--output csv is only for lists: %s", strings.Join(csvCommands, ", "))

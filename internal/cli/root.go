@@ -95,7 +95,7 @@ func prepareRun(r *cmdutil.Runtime, cmd *cobra.Command, operands, commandLine []
 		rejectFlagAsValue(cmd, commandLine),
 		rejectBothBackoffNames(cmd, commandLine),
 		r.ReadURLFiles(),
-		useHeaderFlags(cmd, r),
+		wrapRunWithHeaderFlags(cmd, r),
 	)
 }
 

@@ -41,9 +41,9 @@ func namesQueue(cmd *cobra.Command, operands []string) bool {
 	return pathOf(cmd) == "queue" && len(operands) == 1 && len(commandsMeantBy(cmd, operands[0])) == 0
 }
 
-// suggestsCommands reports whether usualCommands has suggestions for the subcommands of cmd.
+// suggestsCommands reports whether commandHints has suggestions for the subcommands of cmd.
 func suggestsCommands(cmd *cobra.Command) bool {
-	return slices.ContainsFunc(usualCommands, func(u usualCommand) bool { return u.parent == pathOf(cmd) })
+	return slices.ContainsFunc(commandHints, func(hint commandHint) bool { return hint.parent == pathOf(cmd) })
 }
 
 // unknownCommand returns the error for a first operand that is no subcommand of parent, or nil without operands. Unlike
@@ -81,11 +81,11 @@ func without(words []string, word string) []string {
 	return slices.Concat(words[:i], words[i+1:])
 }
 
-// commandsMeantBy returns the entries of usualCommands that fit word, typed after parent.
-func commandsMeantBy(parent *cobra.Command, word string) (meant []usualCommand) {
-	for _, u := range usualCommands {
-		if u.parent == pathOf(parent) && (hasWord(u.words, word) || u.command == word) {
-			meant = append(meant, u)
+// commandsMeantBy returns the entries of commandHints that fit word, typed after parent.
+func commandsMeantBy(parent *cobra.Command, word string) (meant []commandHint) {
+	for _, hint := range commandHints {
+		if hint.parent == pathOf(parent) && (hasWord(hint.words, word) || hint.command == word) {
+			meant = append(meant, hint)
 		}
 	}
 	return meant
@@ -93,15 +93,15 @@ func commandsMeantBy(parent *cobra.Command, word string) (meant []usualCommand) 
 
 // suggestionLines returns a complete command line for each command in meant that accepts args, the user's other
 // arguments. If no command accepts them, it points to the help of each instead.
-func suggestionLines(meant []usualCommand, args []string) string {
+func suggestionLines(meant []commandHint, args []string) string {
 	var fitting, helpLines strings.Builder
-	for _, u := range meant {
-		words := slices.Concat(strings.Fields(u.command), args)
+	for _, hint := range meant {
+		words := slices.Concat(strings.Fields(hint.command), args)
 		cmd, rest, err := newRootWithDurations(Env{}).Find(words) // parsing sets flags, so each gets its own tree
 		if err == nil && acceptsArgs(cmd, rest) {
-			fmt.Fprintf(&fitting, "\n%s: holdfast %s", u.purpose, quoteWithoutSecrets(cmd, words))
+			fmt.Fprintf(&fitting, "\n%s: holdfast %s", hint.purpose, quoteWithoutSecrets(cmd, words))
 		} else {
-			fmt.Fprintf(&helpLines, "\n%s: %s --help", u.purpose, cmd.CommandPath())
+			fmt.Fprintf(&helpLines, "\n%s: %s --help", hint.purpose, cmd.CommandPath())
 		}
 	}
 	if fitting.Len() > 0 {

@@ -22,8 +22,8 @@ var (
 // names in their results, errors and advice, and the audit log would keep the password.
 func rejectMisplacedURL(cmd *cobra.Command, operands []string) (err error) {
 	const advice = "is a URL with a password. A broker's URL belongs in HOLDFAST_BROKER, and a store's in HOLDFAST_STORE"
-	if at := slices.IndexFunc(operands, textfmt.IsURLWithPassword); at >= 0 && !slices.Contains(commandsWithURL, cmd.Name()) {
-		return cmdutil.Usagef("operand %d %s", at+1, advice)
+	if i := slices.IndexFunc(operands, textfmt.IsURLWithPassword); i >= 0 && !slices.Contains(commandsWithURL, cmd.Name()) {
+		return cmdutil.Usagef("operand %d %s", i+1, advice)
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if !slices.Contains(nameFlags, f.Name) {

@@ -3,15 +3,15 @@ package cli
 // This file lists the words that people know from other tools, and try on Holdfast. The command answers them with an
 // error that names the right command or flag. They are not aliases, because a name that works once must work for ever.
 
-// usualCommand suggests a command to a user who has typed another tool's word for it.
-type usualCommand struct {
+// commandHint suggests a command to a user who has typed another tool's word for it.
+type commandHint struct {
 	parent  string // the command after which the word is typed; empty for holdfast itself
 	words   string // what people type, separated by spaces
 	purpose string // begins the suggestion
 	command string // what they should type after holdfast
 }
 
-var usualCommands = []usualCommand{
+var commandHints = []commandHint{
 	{"", "pause stop suspend", "to pause a queue", "queue pause"},
 	{"", "unpause continue", "to end a pause", "queue resume"},
 	{"", "limit throttle", "to slow a queue down", "queue limit"},
@@ -39,8 +39,8 @@ var usualCommands = []usualCommand{
 	{"queue", "status stats info describe get", "for the state of one queue", "queue show"},
 }
 
-// usualFlag gives advice to a user who has typed a flag that the command does not have.
-type usualFlag struct {
+// flagHint gives advice to a user who has typed a flag that the command does not have.
+type flagHint struct {
 	names string // what people type, without dashes and separated by spaces
 
 	// where selects the commands to which the advice applies. It is the path of one command, or --FLAG for all commands
@@ -57,7 +57,7 @@ const (
 	queueFlagNames      = "queue topic subscription"
 )
 
-var usualFlags = []usualFlag{
+var flagHints = []flagHint{
 	{retryFlagNames + " " + delayFlagNames, "--backoff", "list one delay for each retry: --backoff 1s,10s,30s gives three retries, so four attempts"},
 	{retryFlagNames, "--keep-trying", "to replay a message up to N times, use --keep-trying --tries N"},
 	{delayFlagNames + " backoff", "--keep-trying", "to replay at growing intervals, use --keep-trying --interval DURATION"},

@@ -76,13 +76,13 @@ func TestBackoff_has_two_names(t *testing.T) {
 
 func TestUsualWords_name_only_what_exists(t *testing.T) {
 	root := NewRoot(Env{})
-	for _, u := range usualCommands {
+	for _, u := range commandHints {
 		path, _, _ := strings.Cut(u.command, " --")
 		if cmd, _, _ := root.Find(strings.Fields(path)); pathOf(cmd) != path {
 			t.Errorf("there is no command %s", path)
 		}
 	}
-	for _, u := range usualFlags {
+	for _, u := range flagHints {
 		applies := u.appliesTo(root)
 		walkCommands(root, func(cmd *cobra.Command) {
 			if !u.appliesTo(cmd) {

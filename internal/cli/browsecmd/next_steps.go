@@ -65,7 +65,7 @@ func newCommandBuilder(session *queuesession.Session) commandBuilder {
 
 // withAllFlags builds a command that finds failed messages as parked does, such as replay.
 func (c commandBuilder) withAllFlags(words string, operands ...string) string {
-	words += queuesession.OwnHeaderArgs()
+	words += queuesession.OwnHeaderArgs() // --error-header and the like
 	if c.noStore {
 		words += " --no-store"
 	}

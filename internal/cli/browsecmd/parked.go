@@ -15,7 +15,7 @@ import (
 
 // parkedFlags are the flags of holdfast parked.
 type parkedFlags struct {
-	where        queuesession.Flags
+	queueFlags   queuesession.Flags
 	selector     queuesession.Selector
 	listMessages bool // --messages
 	groupsOnly   bool // --messages=false; without the flag, neither is set
@@ -27,7 +27,7 @@ const browsingHelp = "The messages stay in their queues. On SQS, Pub/Sub and som
 // NewParked returns the command holdfast parked.
 func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	var f parkedFlags
-	f.selector.OnlyReads = true
+	f.selector.OnlyReads = true // So a topic in a filter also selects the messages of its consumer groups.
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
@@ -44,7 +44,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			return parked(cmd.Context(), r, &f, operands)
 		},
 	}
-	f.where.AddWithDiscovery(cmd)
+	f.queueFlags.AddWithDiscovery(cmd)
 	f.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
 	cmd.Flags().BoolVar(&f.listMessages, "messages", false, "list each message with its id; --messages=false lists none, and in JSON only the groups")
 	return cmd
@@ -68,11 +68,12 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 	}
 
 	// Resolve the typed names to work queues, which the code calls sources.
-	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{ScansOnce: true})
+	session, err := queuesession.Open(ctx, r, &f.queueFlags, queuesession.Options{ScansOnce: true})
 	if err != nil {
 		return err
 	}
 	defer session.Close(ctx, &err)
+	// Reading some queues counts as a delivery. Ask for consent even if the user has not named such a queue.
 	session.Reader.AsksAboutDiscovered = true
 	if err := session.Resolve(ctx, queuesession.ForReading, req.sources); err != nil {
 		return err
@@ -94,7 +95,7 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 
 	// Read the queues. JSON is printed meanwhile, and for the text only facts are collected.
 	jsonLines := newJSONPrinter(r, req)
-	archives := findArchives(ctx, session, req)
+	archives := findArchives(ctx, session, req) // Queues that may only keep copies of other dead letters.
 	facts := newTextFacts(r, req, len(found.toRead), archives)
 	var sink scanSink = facts
 	if r.JSON() {
@@ -120,7 +121,7 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 		newAdvisor(session, req, scan, facts).advise(ctx, summaries, groups).print(r)
 	}
 	err = scan.joinErrors(err, printSuspects(session, suspects))
-	if scan.hasNoFailures() {
+	if scan.hasNoFailures() { // --group may name a group that a person has split or joined in the store.
 		session.Broker.FindGroupsInStore(ctx, req.selection.Groups).Print(r)
 	}
 	return err
@@ -130,15 +131,15 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 // that no broker is named. Then a person who has logged in to a web console gets its store, and anybody else gets the
 // configured store if they have named neither a queue nor a filter.
 func (f *parkedFlags) chooseStore(ctx context.Context, r *cmdutil.Runtime, req *parkedRequest) (*queuesession.StoreSelection, error) {
-	onConsole, err := f.selector.SelectOnConsole(ctx, r, &f.where, req.sources)
+	onConsole, err := f.selector.SelectOnConsole(ctx, r, &f.queueFlags, req.sources)
 	if onConsole != nil || err != nil {
 		return onConsole, err
 	}
-	isBare := req.searchesAll() && !req.isFiltered()
-	if !isBare || f.where.NoStore || r.HasBroker() {
+	namesNothing := req.searchesAll() && !req.isFiltered()
+	if !namesNothing || f.queueFlags.NoStore || r.HasBroker() {
 		return nil, nil
 	}
-	store, err := f.where.Store.Open(ctx, r)
+	store, err := f.queueFlags.Store.Open(ctx, r)
 	if err != nil {
 		return nil, nil // The command goes on, and then reports that no broker is named.
 	}

@@ -50,7 +50,8 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 		g := groups[max(slices.IndexFunc(groups, listedGroup.isReplayable), 0)]
 		steps = append(steps, suggestion("see one", a.showCommand(g.first)))
 		if !a.req.hasFilterOtherThanGroup() { // A suggested replay would lack that filter, and take too much.
-			a.commands.allowsSideEffects = a.repeatsConsent(g) // This also holds for the steps that follow the replay.
+			// This may withdraw --allow-side-effects, from the replay and the later steps. It changes only a's copy.
+			a.commands.allowsSideEffects = a.replayAllowsSideEffects(g)
 			steps = append(steps, a.newReplayAdvisor().advise(ctx, g, groups)...)
 		}
 	}
@@ -65,12 +66,12 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 	return nextSteps{steps: steps}
 }
 
-// repeatsConsent reports whether the suggested replay of g gets --allow-side-effects, with which the user consents to
-// reads that count towards a delivery limit.
+// replayAllowsSideEffects reports whether the suggested replay of g gets --allow-side-effects, with which the user
+// consents to reads that count towards a delivery limit.
 //
 // Usually the replay gets the flag if parked had that consent. But a replay that names no queue scans all of them, and
 // would spend deliveries everywhere. It gets the flag only if parked needed the consent for a queue with messages of g.
-func (a advisor) repeatsConsent(g listedGroup) bool {
+func (a advisor) replayAllowsSideEffects(g listedGroup) bool {
 	replaySearchesAll := g.isReplayable() && a.req.searchesAll() && !a.req.isShared
 	if !a.commands.allowsSideEffects || !replaySearchesAll {
 		return a.commands.allowsSideEffects
@@ -88,8 +89,8 @@ func (a advisor) newReplayAdvisor() replayAdvisor {
 
 // showCommand returns the holdfast show for e.
 func (a advisor) showCommand(e triage.Entry) string {
-	id, _ := newIDChooser(a.req, a.scan, a.facts).of(e)
-	source := cmp.Or(e.OriginQueue, e.Queue) // If the source is unknown, any queue's name will do as the operand.
+	id, _ := newIDChooser(a.req, a.scan, a.facts).of(e) // A command to paste gets the whole id.
+	source := cmp.Or(e.OriginQueue, e.Queue)            // If the source is unknown, any queue's name will do.
 	parkedQueue, _ := a.session.Driver.ParkedPlace(source)
 	if e.Queue == parkedQueue {
 		if a.req.isShared { // Without that flag, show would look in the source's own parked queue.
@@ -122,10 +123,10 @@ func (a advisor) retrySteps() (steps []nextStep) {
 	for _, source := range firstFew(sortedKeys(a.scan.postponed)) {
 		steps = append(steps, suggestion("retry now", a.commands.withConsent("resume", source)))
 	}
-	worthSkipping := slices.DeleteFunc(slices.Clone(a.scan.retries.waiting), func(q queues.FailureQueue) bool {
-		return delayOf(q.Name) < longRetry || q.OnlySource() == ""
+	longWaits := slices.DeleteFunc(slices.Clone(a.scan.retries.waiting), func(q queues.FailureQueue) bool {
+		return delayOf(q.Name) < longRetry || q.OnlySource() == "" // "" if its work queue is unknown, or one of several
 	})
-	for i, q := range firstFew(worthSkipping) {
+	for i, q := range firstFew(longWaits) {
 		from := " --from " + textfmt.ShellWord(q.Name)
 		if i == 0 && a.scan.listed == 0 {
 			steps = append(steps, suggestion("see why", a.commands.withAllFlags("parked"+from, q.Sources...)))

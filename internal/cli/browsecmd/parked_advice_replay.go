@@ -25,6 +25,7 @@ import (
 //   - A secret message matches the setting sensitive_keys, and is not replayed.
 
 const (
+	// onceFixed introduces the usual replay, which the user should run once the cause of the failures is fixed.
 	onceFixed = "once fixed"
 
 	// whyFlag supplies the reason for the audit log, which a replay from the failure store (Holdfast's database) needs.
@@ -67,10 +68,10 @@ func (a replayAdvisor) advise(ctx context.Context, g listedGroup, all []listedGr
 	if slices.ContainsFunc(all, func(other listedGroup) bool { return other.displaced != "" }) {
 		steps = append(steps, remark(cmdutil.LinkDocs("healthy records were parked too. Before you replay those, read docs/fix/blocked-consumer.md")))
 	}
-	if slices.ContainsFunc(all, func(other listedGroup) bool { return other.secret > 0 }) {
+	if slices.ContainsFunc(all, func(other listedGroup) bool { return other.secretCount > 0 }) {
 		steps = append(steps, remark(secretsRemark))
 	}
-	if g.malformed == g.Count && g.secret < g.Count {
+	if g.malformedCount == g.Count && g.secretCount < g.Count {
 		forMalformed := advice.ForMalformed()
 		steps = append(steps, remark(forMalformed.Do+". "+forMalformed.Because))
 	}
@@ -80,8 +81,8 @@ func (a replayAdvisor) advise(ctx context.Context, g listedGroup, all []listedGr
 // forGroup returns the replays of g, by what is known of its sources.
 func (a replayAdvisor) forGroup(ctx context.Context, g listedGroup, all []listedGroup) []nextStep {
 	args := a.argsToFind(g)
-	isAllThereIs := len(all) == 1 && !a.req.isFiltered() && !a.scan.hasUnread()
-	if isAllThereIs && a.req.namesSources() { // The names alone select the same messages.
+	isOnlyGroup := len(all) == 1 && !a.req.isFiltered() && !a.scan.hasUnreadMessages()
+	if isOnlyGroup && a.req.namesSources() { // The names alone select the same messages.
 		args.group = ""
 	}
 	if owner := a.ownerOfSourceless(ctx, g); owner != "" {
@@ -108,14 +109,14 @@ func (a replayAdvisor) forGroup(ctx context.Context, g listedGroup, all []listed
 // argsToFind returns the arguments with which a replay finds the messages of g.
 func (a replayAdvisor) argsToFind(g listedGroup) replayArgs {
 	named := a.req.sources
-	args := replayArgs{group: g.ID, malformed: g.malformed > 0}
+	args := replayArgs{group: g.ID, malformed: g.malformedCount > 0}
 	if len(named) > 0 {
 		args.sources = g.knownSources()
 		if len(g.sourcelessIn) > 0 { // Only the names that the user has given lead to those messages.
 			args.sources = named
 		}
 	}
-	foundIn := sortedKeys(g.foundIn)
+	foundIn := sortedKeys(g.foundIn) // Not empty, since a group has at least one message.
 	switch {
 	case a.req.namesFailureQueue:
 		args.from = a.req.from
@@ -228,7 +229,7 @@ func (a replayAdvisor) forAmbiguous(g listedGroup, args replayArgs) []nextStep {
 	args.from = foundIn[0]
 	args.dryRun = true
 	withSources := args
-	withSources.sources = sortedKeys(g.Queues)
+	withSources.sources = sortedKeys(g.Queues) // The sources that the messages name.
 	switch {
 	case g.mayNameDelayQueue:
 		args.toQueue = "QUEUE"
@@ -263,20 +264,20 @@ func (a replayAdvisor) forAllGroups(all []listedGroup) []nextStep {
 	if len(all) == 1 || !listsWholeSources || len(a.scan.skipped()) > 0 {
 		return nil
 	}
-	onlyMalformed := !slices.ContainsFunc(all, func(g listedGroup) bool { return g.malformed < g.Count })
+	onlyMalformed := !slices.ContainsFunc(all, func(g listedGroup) bool { return g.malformedCount < g.Count })
 	for _, g := range all {
-		if mixesMalformed := g.malformed > 0 && !onlyMalformed; mixesMalformed || !a.isPlain(g) {
+		if mixesMalformed := g.malformedCount > 0 && !onlyMalformed; mixesMalformed || !a.isSafeToReplayBySource(g) {
 			return nil
 		}
 	}
 	return a.suggest("all groups", replayArgs{shared: a.req.isShared, malformed: onlyMalformed, sources: a.req.sources})
 }
 
-// isPlain reports whether a replay of the named sources takes the messages of g, and nothing speaks against sending
-// them.
-func (a replayAdvisor) isPlain(g listedGroup) bool {
+// isSafeToReplayBySource reports whether a replay of the named sources takes the messages of g, and nothing speaks
+// against sending them.
+func (a replayAdvisor) isSafeToReplayBySource(g listedGroup) bool {
 	hasOtherSource := slices.ContainsFunc(sortedKeys(g.Queues), func(source string) bool { return !slices.Contains(a.req.sources, source) })
-	needsCare := g.displaced != "" || g.secret > 0 || g.hasCopies()
+	needsCare := g.displaced != "" || g.secretCount > 0 || g.hasCopies()
 	return !hasOtherSource && !needsCare && len(a.archivesOf(g)) == 0
 }
 
@@ -308,7 +309,7 @@ func (a replayAdvisor) splitByConsumerGroup(sources []string) (operands [][]stri
 	if !a.req.hasTopic || len(sources) < 2 {
 		return [][]string{sources}
 	}
-	hasFailures := a.scan.sources()
+	hasFailures := a.scan.sourcesWithMessages()
 	anyHasFailures := slices.ContainsFunc(sources, func(source string) bool { return hasFailures[source] })
 	for _, source := range sources {
 		if hasFailures[source] || !anyHasFailures {

@@ -63,11 +63,11 @@ func TestReplayAdvice(t *testing.T) {
 			want: []string{"once fixed: holdfast replay --group g1 orders", "all groups: holdfast replay orders"},
 		},
 		"malformed messages are not replayed with others": {
-			req: naming("orders"), groups: two(func(g *listedGroup) { g.malformed = 1 }),
+			req: naming("orders"), groups: two(func(g *listedGroup) { g.malformedCount = 1 }),
 			want: []string{"once fixed: holdfast replay --group g1 orders"},
 		},
 		"secret messages are not replayed": {
-			req: naming("orders"), groups: one("orders", "orders.dlq", func(g *listedGroup) { g.secret = g.Count }),
+			req: naming("orders"), groups: one("orders", "orders.dlq", func(g *listedGroup) { g.secretCount = g.Count }),
 			want: []string{secretsRemark},
 		},
 		"a failure queue is named": {
@@ -145,7 +145,7 @@ func TestReplayAdviceRepeatsConsent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			reader := &queuesession.Reader{ReadWithSideEffects: map[string]bool{tc.neededFor: true}}
 			a := advisor{session: &queuesession.Session{Reader: reader}, req: &tc.req, commands: commandBuilder{allowsSideEffects: true}}
-			if got := a.repeatsConsent(groupOf("g1", "orders", "orders.dlq")); got != tc.want {
+			if got := a.replayAllowsSideEffects(groupOf("g1", "orders", "orders.dlq")); got != tc.want {
 				t.Errorf("got %v", got)
 			}
 		})

@@ -36,8 +36,8 @@ func writeParkedCSV(ctx context.Context, session *queuesession.Session, req *par
 		if scan.hasNoFailures() {
 			session.Broker.FindGroupsInStore(ctx, req.selection.Groups).Print(r)
 		}
-		isWorthless := scan.listed == 0 || ctx.Err() != nil
-		if len(scan.errs) > 0 && isWorthless {
+		isEmptyOrInterrupted := scan.listed == 0 || ctx.Err() != nil
+		if len(scan.errs) > 0 && isEmptyOrInterrupted {
 			return scan.joinErrors()
 		}
 		queueErrors = scan.joinErrors()
@@ -83,7 +83,7 @@ func (c parkedCSV) finish(scan *scanResult) (err error) {
 	for _, gap := range scan.allGaps() {
 		c.AddGap(gap.String())
 	}
-	if scan.hasUnchecked() {
+	if scan.hasUndecidedByFilter() {
 		c.AddGap(coverage.Unchecked)
 	}
 	c.addSessionGaps()
@@ -93,7 +93,7 @@ func (c parkedCSV) finish(scan *scanResult) (err error) {
 	c.Header("group", "messages", "example", "queues", "first_failed_at", "last_failed_at")
 	for _, g := range c.groups.Sorted() {
 		example := c.examples[g.ID]
-		for _, id := range g.Joined {
+		for _, id := range g.Joined { // g may consist of similar groups, and examples has their ids.
 			example = cmp.Or(example, c.examples[id])
 		}
 		rowErr := c.Row(g.ID, g.Count, example, strings.Join(sortedKeys(g.Queues), ", "), g.First, g.Last)

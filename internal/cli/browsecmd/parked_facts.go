@@ -25,7 +25,7 @@ type textFacts struct {
 
 	failed    *groupblock.Collector
 	postponed *groupblock.Collector  // messages that wait because their handler has asked for that
-	ofGroup   map[string]*groupFacts // by group id, before similar groups are joined; only failed messages
+	byGroup   map[string]*groupFacts // by group id, before similar groups are joined; only failed messages
 	leads     groupblock.Leads       // for a group without an error: a value that most of its messages share
 
 	messageIDs map[string]int  // how many messages have each message id; see [idChooser]
@@ -36,7 +36,7 @@ func newTextFacts(r *cmdutil.Runtime, req *parkedRequest, queuesToRead int, arch
 	return &textFacts{
 		runtime: r, req: req, archives: archives, checksCopies: queuesToRead > 1,
 		failed: groupblock.NewCollector(r), postponed: groupblock.NewCollector(r),
-		ofGroup: map[string]*groupFacts{}, leads: groupblock.Leads{}, messageIDs: map[string]int{},
+		byGroup: map[string]*groupFacts{}, leads: groupblock.Leads{}, messageIDs: map[string]int{},
 	}
 }
 
@@ -59,20 +59,20 @@ func (f *textFacts) addMessage(q queuesession.ListedQueue, m *broker.Stored, e t
 		return nil
 	}
 
-	if f.archives[q.Queue] {
+	if f.archives[q.Queue] { // The group's states name such a queue. The table's row, added above, does not.
 		listed.state += " in " + q.Queue
 	}
 	f.failed.Add(m)
-	group := f.ofGroup[e.Group]
+	group := f.byGroup[e.Group]
 	if group == nil {
 		group = newGroupFacts(e)
-		f.ofGroup[e.Group] = group
+		f.byGroup[e.Group] = group
 	}
 	group.add(q.Queue, m, listed)
 	hiding := f.runtime.Hiding()
 	f.leads.Add(hiding, m, &e)
 	if hiding.IsSecret(m) {
-		group.secret++
+		group.secretCount++
 	}
 	if f.checksCopies {
 		group.copies.Add(m)
@@ -84,7 +84,7 @@ func (*textFacts) endQueue(*queueRead) error { return nil }
 
 // failureQueues returns the queues in which failed messages were found.
 func (f *textFacts) failureQueues() (all []string) {
-	for _, group := range f.ofGroup {
+	for _, group := range f.byGroup {
 		all = union(all, sortedKeys(group.foundIn))
 	}
 	return all
@@ -95,9 +95,9 @@ func (f *textFacts) failureQueues() (all []string) {
 func (f *textFacts) listedGroups() (all []listedGroup) {
 	for _, g := range f.failed.Sorted() {
 		members := groupblock.Members(g)
-		facts := newGroupFacts(f.ofGroup[members[0]].first)
+		facts := newGroupFacts(f.byGroup[members[0]].first)
 		for _, id := range members {
-			facts.merge(f.ofGroup[id])
+			facts.merge(f.byGroup[id])
 		}
 		all = append(all, listedGroup{g, facts})
 	}
@@ -112,7 +112,7 @@ type listedGroup struct {
 
 // isReplayable reports whether a replay of g should be suggested. It should not if all messages are secret, or if the
 // group has displaced Kafka records, about which a person must decide first.
-func (g listedGroup) isReplayable() bool { return g.displaced == "" && g.secret < g.Count }
+func (g listedGroup) isReplayable() bool { return g.displaced == "" && g.secretCount < g.Count }
 
 // knownSources returns the work queues that the messages of g name.
 func (g listedGroup) knownSources() []string {
@@ -121,17 +121,17 @@ func (g listedGroup) knownSources() []string {
 
 // groupFacts is what the text says of a group in addition to its error, and what its replay needs.
 type groupFacts struct {
-	first    triage.Entry     // for the command that shows one message
-	states   map[string]int64 // counts the messages by [stateOf]
-	foundIn  map[string]bool  // the failure queues that have its messages
-	lastHeld time.Time        // when the newest of its held messages has failed
-	undated  int              // messages that do not say when they have failed
+	first        triage.Entry     // for the command that shows one message
+	states       map[string]int64 // counts the messages by [stateOf]
+	foundIn      map[string]bool  // the failure queues that have its messages
+	lastHeld     time.Time        // when the newest of its held messages has failed
+	undatedCount int              // messages that do not say when they have failed
 
-	malformed     int                          // messages that were parked as malformed; a replay needs --malformed
-	secret        int                          // messages that match sensitive_keys, and so are not replayed
-	displaced     queues.Displacement          // set if it has healthy Kafka records, parked to reach a failing one
-	copies        queuesession.DuplicateQueues // the queues that have the same messages
-	hasUnrecorded bool                         // nothing on some message says that it has failed
+	malformedCount int                          // messages that were parked as malformed; a replay needs --malformed
+	secretCount    int                          // messages that match sensitive_keys, and so are not replayed
+	displaced      queues.Displacement          // set if it has healthy Kafka records, parked to reach a failing one
+	copies         queuesession.DuplicateQueues // the queues that have the same messages
+	hasUnrecorded  bool                         // nothing on some message says that it has failed
 
 	// A replay sends a message back to its source, the work queue in which it has failed. These are doubts about that.
 	sourcelessIn      map[string]bool // the failure queues with messages that name no source
@@ -151,10 +151,10 @@ func (f *groupFacts) add(failureQueue string, m *broker.Stored, e listedMessage)
 		f.lastHeld = e.FailedAt
 	}
 	if e.FailedAt.IsZero() {
-		f.undated++
+		f.undatedCount++
 	}
 	if e.Reason == broker.ReasonMalformed {
-		f.malformed++
+		f.malformedCount++
 	}
 	f.displaced = cmp.Or(f.displaced, queues.DisplacementOf(m))
 	f.hasUnrecorded = f.hasUnrecorded || queuesession.LacksFailureRecord(m)
@@ -177,11 +177,11 @@ func (f *groupFacts) merge(other *groupFacts) {
 	if other.lastHeld.After(f.lastHeld) {
 		f.lastHeld = other.lastHeld
 	}
-	f.undated += other.undated
-	f.malformed += other.malformed
-	f.secret += other.secret
+	f.undatedCount += other.undatedCount
+	f.malformedCount += other.malformedCount
+	f.secretCount += other.secretCount
 	f.displaced = cmp.Or(f.displaced, other.displaced)
-	if !f.hasCopies() {
+	if !f.hasCopies() { // The advice names one set of duplicate queues, so keep the first.
 		f.copies = other.copies
 	}
 	f.hasUnrecorded = f.hasUnrecorded || other.hasUnrecorded

@@ -24,23 +24,23 @@ type foundQueues struct {
 
 // findQueues returns the failure queues of the named sources, the one that the user has chosen, or else all.
 func findQueues(ctx context.Context, session *queuesession.Session, req *parkedRequest) (found foundQueues, err error) {
-	var all queues.Listing // with the delay queues, which are counted and not read
+	var listing queues.Listing // with the delay queues, which are counted and not read
 	switch {
 	case req.namesSources():
-		all = found.addQueuesOfSources(ctx, session, req)
+		listing = found.addQueuesOfSources(ctx, session, req)
 	case req.from != "":
 		found.toRead = []queuesession.ListedQueue{{Place: triage.Place{Queue: req.from}}}
 		return found, nil
 	default:
-		if all, err = found.addAllQueues(ctx, session); err != nil {
+		if listing, err = found.addAllQueues(ctx, session); err != nil {
 			return found, err
 		}
 	}
 	if req.isText { // JSON and CSV report each failure queue, even one that has only copies.
-		found.toRead = slices.DeleteFunc(found.toRead, func(q queuesession.ListedQueue) bool { return hasOnlyCopies(all, q) })
+		found.toRead = slices.DeleteFunc(found.toRead, func(q queuesession.ListedQueue) bool { return hasOnlyCopies(listing, q) })
 	}
-	found.retries = countRetries(ctx, session.Catalog, &all)
-	found.gaps = all.Gaps
+	found.retries = countRetries(ctx, session.Catalog, &listing)
+	found.gaps = listing.Gaps
 	return found, nil
 }
 
@@ -62,12 +62,12 @@ func (f *foundQueues) addQueuesOfSources(ctx context.Context, session *queuesess
 		}
 	}
 	for _, listing := range req.listings {
-		session.Catalog.AddBlindSpots(ctx, &listing)
+		session.Catalog.AddBlindSpots(ctx, &listing) // Gaps for failures that no queue shows, as on JetStream.
 		all.Merge(listing)
 	}
 	for _, q := range all.Queues {
 		if q.Role == queues.RoleHold && session.Queues.MayHaveMessages(ctx, q) {
-			f.addWhole(q)
+			f.addForAllSources(q)
 		}
 	}
 	return all
@@ -79,18 +79,18 @@ func (f *foundQueues) addAllQueues(ctx context.Context, session *queuesession.Se
 	if err != nil {
 		return all, err
 	}
-	all.Whole = true
+	all.Whole = true // It covers the whole broker.
 	session.Catalog.AddBlindSpots(ctx, &all)
 	for _, q := range all.Queues {
 		if q.Role != queues.RoleRetry {
-			f.addWhole(q)
+			f.addForAllSources(q)
 		}
 	}
 	return all, nil
 }
 
-// addWhole adds a queue whose messages are all listed, whatever their source.
-func (f *foundQueues) addWhole(q queues.FailureQueue) {
+// addForAllSources adds a queue whose messages are all listed, whatever their source.
+func (f *foundQueues) addForAllSources(q queues.FailureQueue) {
 	f.toRead = append(f.toRead, queuesession.ListedQueue{Place: triage.Place{Queue: q.Name}, Found: q})
 }
 
@@ -102,6 +102,7 @@ func (f *foundQueues) addOnce(q queuesession.ListedQueue) {
 		f.toRead = append(f.toRead, q)
 		return
 	}
+	// Of is the source for which a queue is read, or "" for all sources. Also has further ones.
 	if known := &f.toRead[i]; known.Of != "" && known.Of != q.Of {
 		known.Also = append(known.Also, q.Of)
 	}
@@ -132,7 +133,7 @@ type retryCounts struct {
 
 // countRetries counts the delay queues of all. It adds a gap to all for each one that it cannot count.
 func countRetries(ctx context.Context, catalog *queues.Catalog, all *queues.Listing) retryCounts {
-	waiting := catalog.Returning(ctx, all, queues.RoleRetry)
+	waiting := catalog.Returning(ctx, all, queues.RoleRetry) // The delay queues that have messages, with their counts.
 	byQueue := map[string]queuesession.QueueCount{}
 	for _, q := range all.Queues {
 		hasGap := slices.ContainsFunc(all.Gaps, func(gap queues.Gap) bool { return gap.Queue == q.Name })
@@ -158,7 +159,7 @@ func findArchives(ctx context.Context, session *queuesession.Session, req *parke
 	}
 	needsFrom := map[string]bool{}
 	for _, listing := range req.listings {
-		candidates := listing.Kept()
+		candidates := listing.Kept() // Its parked and dead-letter queues.
 		// A source's only queue may still be an archive if somebody consumes it. But such a queue is read only with the
 		// user's consent.
 		if len(candidates) < 2 && !session.Reader.AllowsSideEffects {

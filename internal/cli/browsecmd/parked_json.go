@@ -35,7 +35,7 @@ type queueSummaryLine struct {
 	Of        string           `json:"of,omitempty"`      // if work queues share Queue: the one whose messages were listed
 	Also      []string         `json:"also_of,omitempty"` // further such work queues
 	Waiting   int              `json:"waiting"`
-	Closed    int              `json:"not_looked_at,omitempty"` // skipped messages, which Waiting leaves out
+	Skipped   int              `json:"not_looked_at,omitempty"` // messages that could not be browsed; not in Waiting
 	Why       string           `json:"why,omitempty"`           // why they were skipped
 	Consumers int              `json:"consumers"`
 	Outcome   triage.Outcome   `json:"looked_at"`
@@ -75,7 +75,7 @@ func (p jsonPrinter) endQueue(read *queueRead) error {
 	slices.SortFunc(sources, func(a, b *sourceSummary) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Source, b.Source)) })
 	return p.EmitJSON(queueSummaryLine{
 		Type: "summary", Queue: read.Queue, Role: read.Found.Role, Of: read.Of, Also: read.Also,
-		Waiting: read.depth.Messages - read.live, Closed: read.skipped, Why: read.whySkipped, Consumers: read.depth.Consumers,
+		Waiting: read.depth.Messages - read.liveWork, Skipped: read.skipped, Why: read.whySkipped, Consumers: read.depth.Consumers,
 		Outcome: read.outcome, Sources: sources, Summary: read.listed,
 	})
 }

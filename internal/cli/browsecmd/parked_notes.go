@@ -43,6 +43,7 @@ func leftOutNotes(scan *scanResult, caveats ...string) []string {
 	notes := slices.Concat(scan.notes, caveats)
 	var unmatched, beyondLimit int
 	for _, read := range scan.reads {
+		// Unmatched includes the messages that the filter could not check. Those might match.
 		unmatched += read.outcome.Unmatched - read.outcome.Unchecked.Count
 		beyondLimit += read.beyondLimit()
 	}
@@ -59,7 +60,7 @@ func leftOutNotes(scan *scanResult, caveats ...string) []string {
 	for _, why := range sortedKeys(skippedByReason) {
 		notes = append(notes, fmt.Sprintf("not looked at: %s: %s", strings.Join(skippedByReason[why], ", "), why))
 	}
-	for _, gap := range scan.gaps {
+	for _, gap := range scan.unreportedGaps {
 		notes = append(notes, "not read: "+gap.String())
 	}
 	return notes

@@ -16,7 +16,7 @@ func TestLeftOutNotes(t *testing.T) {
 	}
 	withAll := scanOf(readOf("a", orders, withUnmatched, withBeyondLimit(2), withSkipped(1, "busy")))
 	withAll.notes = []string{"from the scan"}
-	withAll.gaps = []queues.Gap{{Queue: "b", Why: "refused"}}
+	withAll.unreportedGaps = []queues.Gap{{Queue: "b", Why: "refused"}}
 	withReportedGap := scanOf()
 	withReportedGap.coverage.Gaps = []queues.Gap{{Queue: "b", Why: "refused"}}
 	for name, tc := range map[string]struct {

@@ -13,17 +13,18 @@ import (
 )
 
 // queueRead is what holdfast parked has found in one failure queue. Such a queue may have the failed messages of
-// several sources, which are work queues such as orders.
+// several sources, which are work queues such as orders. Of and Also, from ListedQueue, are the sources for which the
+// queue is read. If Of is empty, it is read for all.
 type queueRead struct {
 	queuesession.ListedQueue
-	isDoubtful bool // only its name suggests failures, so it may be a work queue
+	mayBeWorkQueue bool // only its name suggests that its messages have failed
 
 	depth   broker.Depth   // without the skipped messages
 	outcome triage.Outcome // of the scan; its Total is how many messages the scan had to examine
 
 	skipped    int    // messages that could not be browsed, as when another client has them
 	whySkipped string // empty if nothing was skipped
-	live       int    // messages of a doubtful queue that are left out, because they have no record of a failure
+	liveWork   int    // if mayBeWorkQueue: the messages that are left out, because they have no record of a failure
 
 	listed    triage.Summary            // the messages that were selected
 	bySource  map[string]*sourceSummary // the same messages, by their source
@@ -119,11 +120,11 @@ func (q *queueRead) origins() queuesession.Origins {
 // summary uses this instead of counting again, and so agrees with the list.
 func (q *queueRead) count() queuesession.QueueCount {
 	unread := q.unread()
-	notOwn := q.outcome.Elsewhere + q.outcome.Unknown + q.live // of other or unknown sources, or not failed
+	notOwn := q.outcome.Elsewhere + q.outcome.Unknown + q.liveWork // of other or unknown sources, or not failed
 	holdMayHaveMore := q.Found.Role == queues.RoleHold && q.outcome.Incomplete != "" && unread == 0
 	count := queuesession.QueueCount{
 		Messages: q.outcome.Total - notOwn + unread, Read: q.listed.Count, Postponed: q.postponed,
-		Live: q.live, IsDoubtful: q.isDoubtful, Approximate: q.depth.Approximate, AtLeast: holdMayHaveMore,
+		Live: q.liveWork, IsDoubtful: q.mayBeWorkQueue, Approximate: q.depth.Approximate, AtLeast: holdMayHaveMore,
 	}
 	if count.AtLeast && count.Messages == 0 {
 		return queuesession.QueueCount{Messages: queuesession.Uncounted}
@@ -143,6 +144,8 @@ func (q *queueRead) matches(selection triage.Selection) contents.Place {
 	place := q.count().Place(q.Found.Role)
 	place.Unread = int64(q.unread()) // Place has also counted the messages that do not match as unread.
 	place.IsFiltered = !selection.Empty()
+	// MayBeOthers makes the count an upper bound. Here only unread messages can inflate it, and they count only if
+	// there is no filter.
 	place.MayBeOthers = place.MayBeOthers && place.Unread > 0 && !place.IsFiltered
 	return place
 }

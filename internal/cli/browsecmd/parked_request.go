@@ -44,7 +44,7 @@ func newParkedRequest(r *cmdutil.Runtime, f *parkedFlags, operands []string) (*p
 		return nil, err
 	}
 	return &parkedRequest{
-		sources: typed, from: f.where.From, namesFailureQueue: f.where.From != "", isShared: f.where.Shared,
+		sources: typed, from: f.queueFlags.From, namesFailureQueue: f.queueFlags.From != "", isShared: f.queueFlags.Shared,
 		selection: selection, limit: f.selector.Limit,
 		isText: !r.JSON() && !r.CSV(), listMessages: f.listMessages, groupsOnly: f.groupsOnly,
 	}, nil
@@ -56,7 +56,7 @@ func (req *parkedRequest) useResolved(named queuesession.Operands) {
 	req.from = named.From
 	req.listings = named.Listings
 	req.hasTopic = named.HasTopic()
-	if len(named.Sources) == 0 && named.From != "" {
+	if len(named.Sources) == 0 && named.From != "" { // The typed name may have been a failure queue's.
 		req.namesFailureQueue = true
 	}
 }

@@ -23,10 +23,9 @@ type scanResult struct {
 	retries     retryCounts
 	hasSuspects bool // a consumer may be failing on a message that is in no failure queue
 
-	// A gap is a queue that was not read, or not in full. coverage has the gaps of which the user learns anyway, from a
-	// warning, an error or the note on --limit. gaps has the others, which each need a note.
-	coverage *queuesession.Coverage
-	gaps     []queues.Gap
+	// A gap is a queue that was not read, or not in full.
+	coverage       *queuesession.Coverage // has the gaps that a warning, an error or the note on --limit reports
+	unreportedGaps []queues.Gap           // each needs a note of its own
 
 	notes []string // about single queues, in the order of the search and the scan
 }
@@ -59,27 +58,27 @@ func (s *scanResult) skipped() (all []queuesession.SkippedQueue) {
 	return all
 }
 
-// hasUnread reports whether messages were skipped, or are beyond --limit.
-func (s *scanResult) hasUnread() bool {
+// hasUnreadMessages reports whether messages were skipped, or are beyond --limit.
+func (s *scanResult) hasUnreadMessages() bool {
 	return slices.ContainsFunc(s.reads, func(read *queueRead) bool { return read.unread() > 0 })
 }
 
-// hasUnchecked reports whether the filter could not judge some messages.
-func (s *scanResult) hasUnchecked() bool {
+// hasUndecidedByFilter reports whether some messages might have matched the filter, if their values could be read.
+func (s *scanResult) hasUndecidedByFilter() bool {
 	return slices.ContainsFunc(s.reads, func(read *queueRead) bool { return read.outcome.Unchecked.Count > 0 })
 }
 
 // allGaps returns both kinds of gaps, and one for each skipped queue.
 func (s *scanResult) allGaps() []queues.Gap {
-	gaps := slices.Concat(s.coverage.Gaps, s.gaps)
+	gaps := slices.Concat(s.coverage.Gaps, s.unreportedGaps)
 	for _, q := range s.skipped() {
 		gaps = append(gaps, queues.Gap{Queue: q.Queue, Why: q.Why})
 	}
 	return gaps
 }
 
-// sources returns the set of work queues in which the listed messages have failed. It has "" if some name none.
-func (s *scanResult) sources() map[string]bool {
+// sourcesWithMessages returns the work queues in which the listed messages have failed. It has "" if some name none.
+func (s *scanResult) sourcesWithMessages() map[string]bool {
 	all := map[string]bool{}
 	for _, read := range s.reads {
 		for source := range read.bySource {
@@ -102,7 +101,7 @@ func (s *scanResult) depthOf(queue string) broker.Depth {
 // failed counts the selected messages that have failed, in all queues.
 func (s *scanResult) failed(selection triage.Selection) queues.FailedCount {
 	// The first place is empty. It only says whether errors or gaps may make the count too low.
-	places := []contents.Place{{IsIncomplete: len(s.errs) > 0 || len(s.gaps) > 0 || s.coverage.Incomplete}}
+	places := []contents.Place{{IsIncomplete: len(s.errs) > 0 || len(s.unreportedGaps) > 0 || s.coverage.Incomplete}}
 	for _, read := range s.reads {
 		places = append(places, read.matches(selection))
 	}

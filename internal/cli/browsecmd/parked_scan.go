@@ -42,7 +42,7 @@ type scanner struct {
 func scanQueues(ctx context.Context, session *queuesession.Session, req *parkedRequest, found foundQueues, suspects []parking.Report, sink scanSink) *scanResult {
 	result := &scanResult{
 		retries: found.retries, hasSuspects: len(suspects) > 0, postponed: map[string]int{},
-		coverage: session.Coverage, gaps: found.gaps, notes: noFailureQueueNotes(found.withoutFailureQueue),
+		coverage: session.Coverage, unreportedGaps: found.gaps, notes: noFailureQueueNotes(found.withoutFailureQueue),
 	}
 	if session.Catalog.CostlyList { // Each queue takes seconds, as on SQS, so read several at once.
 		session.Broker.ReadAhead(ctx, found.toRead, req.limit)
@@ -71,10 +71,10 @@ func (s scanner) readQueue(ctx context.Context, q queuesession.ListedQueue) erro
 	if err != nil {
 		return err
 	}
-	err = s.browse(ctx, read)
-	if read.live > 0 {
-		why := fmt.Sprintf("%s with no record of a failure, which may be live work: %s", textfmt.Count(read.live, "message"), s.commandToSeeAll(q.Queue))
-		s.result.gaps = append(s.result.gaps, queues.Gap{Queue: q.Queue, Why: why})
+	err = s.browse(ctx, read) // Checked below: even a scan that has failed may have left out live work.
+	if read.liveWork > 0 {
+		why := fmt.Sprintf("%s with no record of a failure, which may be live work: %s", textfmt.Count(read.liveWork, "message"), s.commandToSeeAll(q.Queue))
+		s.result.unreportedGaps = append(s.result.unreportedGaps, queues.Gap{Queue: q.Queue, Why: why})
 	}
 	if queuesession.BrowseForbidden(q.Found, err) {
 		read.skipAll(queuesession.NoPermission)
@@ -101,21 +101,21 @@ func (s scanner) count(ctx context.Context, q queuesession.ListedQueue) (*queueR
 	if err != nil {
 		return nil, err
 	}
-	hidden := s.session.Coverage.HiddenIn(q)
+	hidden := s.session.Coverage.HiddenIn(q) // Messages that the broker does not hand out for now.
 	read := &queueRead{
-		ListedQueue: q, isDoubtful: s.isDoubtful(q), depth: depth, skipped: hidden.Messages, whySkipped: hidden.Why,
+		ListedQueue: q, mayBeWorkQueue: s.mayBeWorkQueue(q), depth: depth, skipped: hidden.Messages, whySkipped: hidden.Why,
 		bySource: map[string]*sourceSummary{},
 	}
 	if reasonToSkip != "" {
 		read.skipAll(reasonToSkip)
-		read.depth.Approximate = false
+		read.depth.Approximate = false // There will be no scan by which readQueue could correct an estimate.
 	}
 	return read, nil
 }
 
-// isDoubtful reports whether only the name of q, such as payment.failed, suggests that its messages have failed. It is
-// false if the user has named that very queue, and so wants to see all of it.
-func (s scanner) isDoubtful(q queuesession.ListedQueue) bool {
+// mayBeWorkQueue reports whether only the name of q, such as payment.failed, suggests that its messages have failed. It
+// is false if the user has named that very queue, and so wants to see all of it.
+func (s scanner) mayBeWorkQueue(q queuesession.ListedQueue) bool {
 	found := q.Found
 	if found.Role == "" { // The user has named either this queue, or the work queue q.Of.
 		if q.Of == "" {
@@ -126,21 +126,22 @@ func (s scanner) isDoubtful(q queuesession.ListedQueue) bool {
 	return found.Role == queues.RoleDead && found.Doubtful()
 }
 
-// browse lists the selected messages of a queue. In a doubtful queue it leaves out those without a record of a failure.
+// browse lists the selected messages of a queue. If that may be a work queue, it leaves out the messages without a
+// record of a failure.
 func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 	if read.depth.Empty() {
 		return nil
 	}
 	// holdfast serve may have moved the queue's messages into its database. It takes only those that have failed.
 	isStored := s.session.Broker.StoredPlace(read.Queue) != nil
-	needsRecord := read.isDoubtful && !isStored
+	needsRecord := read.mayBeWorkQueue && !isStored
 	options := triage.ListOptions{
 		Select: s.req.selection, Look: s.req.limit, Window: triage.WindowOf(read.depth),
 		Ambiguous: true, // List all messages that have a selected id, and not just the first.
 	}
 	read.outcome, err = triage.List(ctx, s.session.Broker, read.Place, options, func(m *broker.Stored) error {
 		if needsRecord && queuesession.LacksFailureRecord(m) {
-			read.live++
+			read.liveWork++
 			return nil
 		}
 		return s.addMessage(read, m)

@@ -34,7 +34,7 @@ func (l storeListing) print(ctx context.Context) error {
 	const allGroups = 0 // as a limit
 	switch {
 	case l.CSV() && l.req.listMessages:
-		return searchcmd.WriteMessagesCSV(ctx, l.store, l.filter, nil, l.req.limit)
+		return searchcmd.WriteMessagesCSV(ctx, l.store, l.filter, nil, l.req.limit) // nil: no further columns
 	case l.CSV():
 		return searchcmd.WriteGroupsCSV(ctx, l.store, l.filter, allGroups)
 	case l.req.isText && asksForOneSource:

@@ -19,7 +19,7 @@ import (
 
 // summarizeSources returns the summary of each named source, whatever the filter selects.
 func summarizeSources(ctx context.Context, session *queuesession.Session, req *parkedRequest, scan *scanResult) (all []queuesession.Summary) {
-	if !req.isText && req.groupsOnly {
+	if !req.isText && req.groupsOnly { // With --messages=false, JSON has no summaries.
 		return nil
 	}
 	for _, listing := range req.listings {
@@ -39,12 +39,12 @@ func summarizeSource(ctx context.Context, session *queuesession.Session, scan *s
 	for _, read := range scan.reads {
 		counts[read.Queue] = read.count()
 	}
-	var unnamed []queues.UnnamedLetters
+	var unnamed []queues.UnnamedLetters // Dead letters that name no source, and may be this one's.
 	for _, read := range scan.reads {
 		if read.Of == listing.Source || slices.Contains(read.Also, listing.Source) {
-			own, unproven := session.Queues.NarrowCount(ctx, counts[read.Queue], read.Queue, listing.Source, read.origins())
-			counts[read.Queue] = own
-			unnamed = append(unnamed, unproven...)
+			ofThisSource, unnamedHere := session.Queues.NarrowCount(ctx, counts[read.Queue], read.Queue, listing.Source, read.origins())
+			counts[read.Queue] = ofThisSource
+			unnamed = append(unnamed, unnamedHere...)
 		}
 	}
 	summary := queuesession.Summarizer{Session: session}.Summarize(ctx, []queues.Listing{listing}, counts)[0]
@@ -77,7 +77,7 @@ func (h headlines) lines(groups []listedGroup) (all []headline) {
 	}
 	isCovered := len(h.summaries) > 0 && len(h.summaries) == len(h.req.listings)
 	if !isCovered && h.scan.hasFoundAny() {
-		all = append(all, headline{text: h.ofScan()})
+		all = append(all, headline{text: h.scanHeadline()})
 	}
 	return all
 }
@@ -90,8 +90,8 @@ func countMessages(groups []listedGroup) (n int64) {
 	return cmp.Or(n, queuesession.Uncounted)
 }
 
-// ofScan counts what the scan has found.
-func (h headlines) ofScan() string {
+// scanHeadline counts what the scan has found.
+func (h headlines) scanHeadline() string {
 	failed := h.scan.failed(h.req.selection)
 	if h.req.namesFailureQueue { // The user may have named any queue, so this does not say "failed".
 		return h.req.from + ": " + failed.FailedText() + " " + textfmt.Noun(failed.Failed, "message")
@@ -100,7 +100,7 @@ func (h headlines) ofScan() string {
 	if retrying, mayBeMore := h.scan.retrying(); retrying > 0 {
 		text += ", " + groupblock.CountText(int64(retrying), mayBeMore) + " retrying"
 	}
-	sources := h.scan.sources()
+	sources := h.scan.sourcesWithMessages()
 	for _, q := range h.scan.retries.waiting {
 		sources[q.OnlySource()] = true
 	}
@@ -113,10 +113,10 @@ func (h headlines) ofScan() string {
 	return text
 }
 
-// nameTheOnlySource reports whether all listed messages are from one source, and the headline names it. The groups then
-// need not repeat it.
-func (h headlines) nameTheOnlySource() bool {
-	sources := h.scan.sources()
+// alreadyNameTheSource reports whether all listed messages are from one source, and the headline names it. The groups
+// then need not repeat it.
+func (h headlines) alreadyNameTheSource() bool {
+	sources := h.scan.sourcesWithMessages()
 	if len(sources) != 1 || sources[""] || h.req.namesFailureQueue {
 		return false
 	}

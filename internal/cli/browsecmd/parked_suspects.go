@@ -28,7 +28,7 @@ func findSuspects(ctx context.Context, session *queuesession.Session, req *parke
 	}
 	checker := moves.New(moves.Config{Driver: driver, Rules: r.QueueRules(driver, &session.Flags.Management)})
 	parker := parking.Parker{Checker: checker, Show: r.WithoutHidden}
-	sources, err := resolve.WithGroups(ctx, driver, req.sources)
+	sources, err := resolve.WithGroups(ctx, driver, req.sources) // Expands a topic to its consumer groups.
 	if err != nil {
 		warnings.Warnf("some groups may be blocked, and were not looked at: %v", err)
 	}
@@ -74,6 +74,7 @@ func adviseOnSuspects(session *queuesession.Session, report parking.Report) (not
 	}
 	needsChoice := len(report.Suspects) > 0 && len(report.IDs) == 0 // IDs are the suspects that park would choose.
 	onRabbitMQ := session.Catalog.Topology != nil
+	// Doubts say why the report may be incomplete. The last two cases rely on it having one.
 	switch {
 	case needsChoice && !onRabbitMQ: // On RabbitMQ, park itself lists more suspects to choose from.
 		for _, line := range cmdutil.WaysToSelect(report, command) {

@@ -105,7 +105,7 @@ type idChooser struct {
 }
 
 func newIDChooser(req *parkedRequest, scan *scanResult, facts *textFacts) idChooser {
-	return idChooser{messageIDs: facts.messageIDs, hasSeenAll: !req.isFiltered() && !scan.hasUnread() && len(scan.coverage.Gaps) == 0}
+	return idChooser{messageIDs: facts.messageIDs, hasSeenAll: !req.isFiltered() && !scan.hasUnreadMessages() && len(scan.coverage.Gaps) == 0}
 }
 
 // of returns the id for e, or its position if it has none. canShorten says that the id is Holdfast's own, so that a
@@ -113,7 +113,7 @@ func newIDChooser(req *parkedRequest, scan *scanResult, facts *textFacts) idChoo
 func (c idChooser) of(e triage.Entry) (id string, canShorten bool) {
 	isUnique := c.hasSeenAll && c.messageIDs[e.MessageID] == 1
 	switch {
-	case e.LibraryID != "":
+	case e.LibraryID != "": // The id under which another library knows it, if a replay has changed e.ID.
 		return e.LibraryID, false
 	case e.ID == "" && e.MessageID == "":
 		return fmt.Sprintf("#%d", e.Position), false

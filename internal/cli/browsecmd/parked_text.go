@@ -50,11 +50,11 @@ func (p textPrinter) print(summaries []queuesession.Summary, groups []listedGrou
 }
 
 func (p textPrinter) blocks(heads headlines, groups []listedGroup) (all []groupblock.Block) {
-	needsSources := !heads.nameTheOnlySource()
+	needsSources := !heads.alreadyNameTheSource()
 	for _, g := range groups {
 		block := p.facts.failed.Block(g.Group)
 		block.AtLeast = p.scan.mayHaveMoreOf(g.Group)
-		block.Lead = p.facts.leads.Of(g.Group)
+		block.Lead = p.facts.leads.Of(g.Group) // For a group without an error: a value that most of its messages share.
 		var details []string
 		if needsSources {
 			details = append(details, topSources(g.Queues))
@@ -69,8 +69,8 @@ func (p textPrinter) blocks(heads headlines, groups []listedGroup) (all []groupb
 // agesText says when the messages of g have failed. It mentions undated ones, because those may be newer than the rest.
 func (p textPrinter) agesText(g listedGroup) string {
 	ages := groupblock.Ages(g.First, g.Last, p.Now())
-	if ages != "" && g.undated > 0 {
-		ages += fmt.Sprintf(", and %d at an unknown time", g.undated)
+	if ages != "" && g.undatedCount > 0 {
+		ages += fmt.Sprintf(", and %d at an unknown time", g.undatedCount)
 	}
 	return ages
 }
@@ -107,7 +107,7 @@ func topSources(counts map[string]int) string {
 
 func (p textPrinter) tableRows() (rows []messageRow) {
 	ids := newIDChooser(p.req, p.scan, p.facts)
-	hasOneSource := len(p.scan.sources()) == 1
+	hasOneSource := len(p.scan.sourcesWithMessages()) == 1
 	for _, m := range p.facts.messages {
 		id, canShorten := ids.of(m.Entry)
 		rows = append(rows, messageRow{listedMessage: m, id: id, shortensID: canShorten && p.StdoutTerminal, hasOneSource: hasOneSource, now: p.Now()})
@@ -127,15 +127,15 @@ func (p textPrinter) emptyAnswer(summaries []queuesession.Summary) string {
 	if len(read) == 0 {
 		read = []string{"this broker (no parked or dead-letter queue was found)"}
 	}
-	scope := p.session.Scope(read...)
-	for _, gap := range p.scan.gaps {
+	scope := p.session.Scope(read...) // What the answer covers. A gap is something that it does not cover.
+	for _, gap := range p.scan.unreportedGaps {
 		scope.AddGap(gap.String())
 	}
-	scope.AddGapIf(p.scan.hasUnchecked(), coverage.Unchecked)
+	scope.AddGapIf(p.scan.hasUndecidedByFilter(), coverage.Unchecked)
 	hasUncounted := slices.ContainsFunc(summaries, func(s queuesession.Summary) bool { return s.FailedAtLeast })
 	scope.AddGapIf(hasUncounted, "some messages could not be counted")
 
-	subject := coverage.Messages(p.req.isFiltered())
+	subject := coverage.Messages(p.req.isFiltered()) // What the answer says that there are none of.
 	mayFailElsewhere := len(p.scan.browsed) == 0 || p.scan.hasSuspects
 	if subject == coverage.Failures && mayFailElsewhere {
 		subject = coverage.Parked // Say only that nothing is parked, and not that nothing has failed.

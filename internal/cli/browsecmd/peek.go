@@ -20,10 +20,10 @@ import (
 
 // peekFlags are the flags of holdfast peek.
 type peekFlags struct {
-	where     queuesession.Flags
-	selector  queuesession.Selector
-	bodyBytes int
-	columns   []string
+	queueFlags queuesession.Flags
+	selector   queuesession.Selector
+	bodyBytes  int
+	columns    []string
 }
 
 // NewPeek returns the command holdfast peek.
@@ -34,7 +34,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Show the first parked messages with their bodies",
 		Long:  "Peek shows the first parked messages with their bodies.\n\n" + browsingHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && f.where.From != "" {
+			if len(args) == 0 && f.queueFlags.From != "" {
 				return nil
 			}
 			return queuesession.OneQueue(cmd, args)
@@ -46,7 +46,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 			return peek(cmd.Context(), r, &f, operands)
 		},
 	}
-	f.where.Add(cmd)
+	f.queueFlags.Add(cmd)
 	f.selector.OnlyReads = true
 	f.selector.Add(cmd, 10, "show at most `N` messages; 0 shows all")
 	cmd.Flags().StringArrayVar(&f.columns, "columns", nil, "show only a table with these `FIELDS`, such as body.customer.id,header.tenant")
@@ -74,7 +74,7 @@ func peek(ctx context.Context, r *cmdutil.Runtime, f *peekFlags, operands []stri
 	limit := f.selector.Limit
 
 	// A person who has named no broker, but has logged in to a web console, gets the messages in that console's database.
-	inStore, err := f.selector.SelectOnConsole(ctx, r, &f.where, operands)
+	inStore, err := f.selector.SelectOnConsole(ctx, r, &f.queueFlags, operands)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func peek(ctx context.Context, r *cmdutil.Runtime, f *peekFlags, operands []stri
 	}
 
 	// Resolve the name.
-	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{ScansOnce: true})
+	session, err := queuesession.Open(ctx, r, &f.queueFlags, queuesession.Options{ScansOnce: true})
 	if err != nil {
 		return err
 	}
@@ -137,6 +137,7 @@ func peekAtQueues(ctx context.Context, session *queuesession.Session, selection 
 			r.Notef("%s beyond --limit", textfmt.Count(queue.Depth.Messages, "message"))
 			return false, nil
 		}
+		// Ambiguous lists all messages that have a selected id, and not just the first.
 		options := triage.ListOptions{Select: selection, Limit: remaining, Window: triage.WindowOf(queue.Depth), Ambiguous: true}
 		outcome, err := triage.List(ctx, session.Broker, queue.Place, options, visit)
 		if err != nil {
@@ -157,8 +158,8 @@ func peekAtQueues(ctx context.Context, session *queuesession.Session, selection 
 // the answer, so the note appears only if that answer is incomplete.
 func printEmptyPeek(ctx context.Context, session *queuesession.Session) {
 	r := session.Runtime
-	const found = 0
-	for _, gap := range session.Reader.NotBrowsed(ctx, found) {
+	const messagesFound = 0
+	for _, gap := range session.Reader.NotBrowsed(ctx, messagesFound) {
 		r.Notef("not read: %s", gap)
 		session.Coverage.Incomplete = true
 	}
@@ -184,6 +185,7 @@ func writePeekCSV(ctx context.Context, session *queuesession.Session, selection 
 			outcome, err := triage.List(ctx, session.Broker, queue.Place, options, file.writeRow)
 			csvlist.AddUnchecked(w, outcome.Unchecked)
 			session.Coverage.RecordScan(queue.Queue, outcome).Print(r)
+			// Gone counts messages that are in the depth, but that the scan has not found. An estimate may be too high.
 			if err == nil && outcome.Gone > 0 && !queue.Depth.Approximate {
 				w.AddGap("somebody else took messages of " + queue.Queue + " meanwhile")
 			}

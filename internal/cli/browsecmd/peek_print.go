@@ -24,32 +24,32 @@ const (
 // the fields that differ follows them. If the user has chosen fields, it prints only the table.
 type peekPrinter struct {
 	*cmdutil.Runtime
-	detail triage.Detail
-	chosen []string // the fields of --columns
+	detail       triage.Detail
+	chosenFields []string // of --columns
 
-	labels [][]string            // the first two cells of each row: its position and its id
-	rows   map[int64]columns.Row // the fields of each message, by its index in labels
+	rowLabels [][]string            // the first two cells of each row: its position and its id
+	rows      map[int64]columns.Row // the fields of each message, by its index in rowLabels
 }
 
 func newPeekPrinter(r *cmdutil.Runtime, bodyBytes int, chosen []string) *peekPrinter {
-	return &peekPrinter{Runtime: r, detail: triage.Detail{Body: true, Bytes: bodyBytes, Text: true}, chosen: chosen, rows: map[int64]columns.Row{}}
+	return &peekPrinter{Runtime: r, detail: triage.Detail{Body: true, Bytes: bodyBytes, Text: true}, chosenFields: chosen, rows: map[int64]columns.Row{}}
 }
 
 // add prints m, keeps its fields for the table, or both. JSON has no table, so there the chosen fields are printed at
 // once.
 func (p *peekPrinter) add(m *broker.Stored) error {
-	if len(p.chosen) == 0 {
+	if len(p.chosenFields) == 0 {
 		if err := p.printMessage(m); err != nil {
 			return err
 		}
-		if isTableFull := len(p.labels) == columns.SampleSize; isTableFull || p.JSON() {
+		if isTableFull := len(p.rowLabels) == columns.SampleSize; isTableFull || p.JSON() {
 			return nil
 		}
 	}
 	e := queuesession.EntryOf(p.Runtime, m, p.detail)
 	row := p.Hiding().Columns(m, &e)
-	if len(p.chosen) > 0 {
-		_, row = columns.Select(row, p.chosen)
+	if len(p.chosenFields) > 0 {
+		_, row = columns.Select(row, p.chosenFields) // The first result, the cells, is for printTable.
 	} else {
 		delete(row, "body") // It was just printed.
 	}
@@ -59,8 +59,8 @@ func (p *peekPrinter) add(m *broker.Stored) error {
 			Columns columns.Row `json:"columns"`
 		}{e, row})
 	}
-	p.rows[int64(len(p.labels))] = row
-	p.labels = append(p.labels, []string{fmt.Sprint("#", e.Position), render.Printable(render.OrDash(e.ID))})
+	p.rows[int64(len(p.rowLabels))] = row
+	p.rowLabels = append(p.rowLabels, []string{fmt.Sprint("#", e.Position), render.Printable(render.OrDash(e.ID))})
 	return nil
 }
 
@@ -70,7 +70,7 @@ func (p *peekPrinter) printMessage(m *broker.Stored) error {
 	if p.JSON() {
 		return p.EmitJSON(e)
 	}
-	if isFirst := len(p.labels) == 0; !isFirst {
+	if isFirst := len(p.rowLabels) == 0; !isFirst {
 		fmt.Fprintln(p.Stdout)
 	}
 	head := fmt.Sprintf("#%d %s %s", e.Position, render.OrDash(e.ID), reasonLabel(m, e))
@@ -85,14 +85,14 @@ func (p *peekPrinter) printMessage(m *broker.Stored) error {
 }
 
 func (p *peekPrinter) printTable() error {
-	names := p.chosen
+	names := p.chosenFields
 	if len(names) == 0 {
 		names = columns.Differing(p.rows, automaticColumns)
 		if len(names) > 0 {
 			fmt.Fprintln(p.Stdout)
 		}
 	}
-	if len(names) == 0 || len(p.labels) == 0 {
+	if len(names) == 0 || len(p.rowLabels) == 0 {
 		return nil
 	}
 	t := render.Table{Headers: []string{"#", "ID"}}
@@ -102,7 +102,7 @@ func (p *peekPrinter) printTable() error {
 	for i := 1; i < len(t.Headers)-1; i++ { // all columns but the first and the last
 		t.Shrinkable = append(t.Shrinkable, i)
 	}
-	for i, line := range p.labels {
+	for i, line := range p.rowLabels {
 		cells, _ := columns.Select(p.rows[int64(i)], names)
 		for _, cell := range cells {
 			line = append(line, render.Printable(cell))

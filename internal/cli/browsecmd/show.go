@@ -20,8 +20,8 @@ import (
 
 // showFlags are the flags of holdfast show.
 type showFlags struct {
-	where    queuesession.Flags
-	onlyBody bool
+	queueFlags queuesession.Flags
+	onlyBody   bool
 }
 
 // NewShow returns the command holdfast show.
@@ -41,7 +41,7 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, operands []string) error { return show(cmd, r, &f, operands) },
 	}
-	f.where.Add(cmd)
+	f.queueFlags.Add(cmd)
 	cmd.Flags().BoolVar(&f.onlyBody, "body", false, "write only the body: the exact bytes, or escaped text on a terminal; a console leaves out hidden values")
 	return cmd
 }
@@ -53,20 +53,20 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 
 	// An id without a queue means the failure store, a database into which holdfast serve moves failed messages. The
 	// exception is a position, such as #1, in the queue of --from.
-	var typed string
+	var typedQueue string
 	if len(operands) > 1 {
-		typed = operands[0]
-	} else if f.where.From == "" || !queuesession.IsPosition(id) {
+		typedQueue = operands[0]
+	} else if f.queueFlags.From == "" || !queuesession.IsPosition(id) {
 		return showFromStore(cmd, r, f, id)
 	}
 
 	// Resolve the name to a work queue, the source.
-	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{ScansOnce: true})
+	session, err := queuesession.Open(ctx, r, &f.queueFlags, queuesession.Options{ScansOnce: true})
 	if err != nil {
 		return err
 	}
 	defer session.Close(ctx, &err)
-	if err := session.Resolve(ctx, queuesession.ForReadingOne, []string{typed}); err != nil {
+	if err := session.Resolve(ctx, queuesession.ForReadingOne, []string{typedQueue}); err != nil {
 		return err
 	}
 	source := session.Queues.Named.OnlySource()
@@ -87,7 +87,7 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 
 // showFromStore prints the message of the failure store that has this number or id.
 func showFromStore(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, id string) error {
-	run := f.where.Store.RunE(r, func(ctx context.Context, store *storesession.Session, _ []string) error {
+	run := f.queueFlags.Store.RunE(r, func(ctx context.Context, store *storesession.Session, _ []string) error {
 		number, err := searchcmd.ResolveMessage(ctx, store, id)
 		if err != nil {
 			return err

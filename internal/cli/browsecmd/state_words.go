@@ -24,7 +24,7 @@ const (
 // stays 0 if the consumer has held it because most messages were failing (the "brake").
 func stateOf(m *broker.Stored, e triage.Entry, inHold bool) string {
 	switch {
-	case e.Reason != "":
+	case e.Reason != "": // Holdfast records a reason when it parks a message.
 		return "parked" + reasonText(m, e.Reason)
 	case e.CaptureError != "":
 		return "failed, with bad headers"

@@ -19,11 +19,11 @@ const defaultTryLimit = 20
 
 // tryFlags are the flags of holdfast try.
 type tryFlags struct {
-	where    queuesession.Flags
-	selector queuesession.Selector
-	file     string
-	edits    cmdutil.PatchFlags // --set and the like
-	service  consumecmd.ServiceFlags
+	queueFlags queuesession.Flags
+	selector   queuesession.Selector
+	file       string
+	edits      cmdutil.PatchFlags // --set and the like
+	service    consumecmd.ServiceFlags
 }
 
 // NewTry returns the command holdfast try.
@@ -36,11 +36,11 @@ func NewTry(r *cmdutil.Runtime) *cobra.Command {
 			"  holdfast try --file orders.jsonl --exec ./handle-order",
 		RunE: func(cmd *cobra.Command, operands []string) error { return try(cmd.Context(), r, &f, operands) },
 	}
-	f.where.AddWithDiscovery(cmd)
+	f.queueFlags.AddWithDiscovery(cmd)
 	f.selector.OnlyReads = true
 	f.selector.Add(cmd, defaultTryLimit, "try the oldest `N` messages; 0 tries all")
-	f.selector.TrackIDs()
-	cmdutil.AddWhy(cmd, &f.where.Why)
+	f.selector.TrackIDs() // For CheckAllFound, at the end of try.
+	cmdutil.AddWhy(cmd, &f.queueFlags.Why)
 	cmd.Long = "Try sends each selected message once to an endpoint, a command or a worker, as consume does. It reports\n" +
 		"how many succeed, and the errors that remain. The messages stay where they are. Your service really\n" +
 		"processes them, so give it a test database. With --set and the like, it gets edited copies.\n\n" +
@@ -89,7 +89,8 @@ func try(ctx context.Context, r *cmdutil.Runtime, f *tryFlags, operands []string
 	report.More = sample.hasMore
 	stopService()
 	if !sample.hasMore {
-		// CheckAllFound reports an --id that has matched nothing, but only without a limit. This one has cut nothing off.
+		// CheckAllFound reports an --id that has matched nothing, but only if there is no limit.
+		// The limit has cut nothing off, so drop it.
 		f.selector.Limit = 0
 	}
 	return errors.Join(report.print(r), sample.checkLeftOut(), f.selector.CheckAllFound(), reader.coverage.CheckComplete())

@@ -34,7 +34,7 @@ func (s *sampleReader) read(ctx context.Context, operands []string) error {
 	if s.flags.file != "" {
 		return s.readFile(ctx, operands)
 	}
-	inStore, typed, err := s.flags.selector.ChooseStore(ctx, s.Runtime, &s.flags.where, operands)
+	inStore, typed, err := s.flags.selector.ChooseStore(ctx, s.Runtime, &s.flags.queueFlags, operands)
 	if err != nil {
 		return err
 	}
@@ -42,11 +42,11 @@ func (s *sampleReader) read(ctx context.Context, operands []string) error {
 		defer inStore.Store.Close()
 		return s.readStore(ctx, inStore.Store, inStore.Filter)
 	}
-	namesNothing := len(typed) == 0 && s.flags.where.From == ""
+	namesNothing := len(typed) == 0 && s.flags.queueFlags.From == ""
 	if len(typed) > 1 || namesNothing {
 		return cmdutil.Usagef("which messages? Name one queue, give a filter for the failure store such as group:5b0c, or give the --file of an export")
 	}
-	return s.readQueues(ctx, strings.Join(typed, ""))
+	return s.readQueues(ctx, strings.Join(typed, "")) // The one name, or "" if there is only --from.
 }
 
 func (s *sampleReader) readFile(ctx context.Context, operands []string) error {
@@ -77,7 +77,7 @@ func (s *sampleReader) readStore(ctx context.Context, store *storesession.Sessio
 
 // readQueues reads the failure queues of the typed name. With --from, that name may be empty.
 func (s *sampleReader) readQueues(ctx context.Context, typed string) (err error) {
-	session, err := queuesession.Open(ctx, s.Runtime, &s.flags.where, queuesession.Options{ScansOnce: true})
+	session, err := queuesession.Open(ctx, s.Runtime, &s.flags.queueFlags, queuesession.Options{ScansOnce: true})
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (s *sampleReader) differsFromOriginal(place triage.Place, m *broker.Stored)
 // loadOriginal returns a stored message without masks or edits. A console reveals masked values only with --why, and
 // records that in the audit log.
 func (s *sampleReader) loadOriginal(ctx context.Context, store *storesession.Session, number int64) (*broker.Stored, error) {
-	return store.Payloads.Original(ctx, number, strings.TrimSpace(s.flags.where.Why))
+	return store.Payloads.Original(ctx, number, strings.TrimSpace(s.flags.queueFlags.Why))
 }
 
 // exportFile is the path of a file of holdfast export. It implements [broker.Sifter], so that the same flags select the

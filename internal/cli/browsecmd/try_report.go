@@ -40,7 +40,7 @@ type tryReport struct {
 	More      bool   `json:"more"` // further messages match, beyond --limit
 
 	lines   []triedLine
-	stopped error // why the calls have ended early; nil if they have not
+	stopErr error // why the calls have ended early; nil if they have not
 }
 
 // tryEach calls the service once for each message, as it would get it after a replay. It stops at an interrupt, or if
@@ -54,7 +54,7 @@ func tryEach(ctx context.Context, r *cmdutil.Runtime, service consumecmd.Service
 		answer, err := sidecar.CallOnce(ctx, service.Handle, triage.AsReplayed(m), service.Timeout)
 		if err != nil {
 			report.NotTried = len(messages) - i
-			report.stopped = cmp.Or(ctx.Err(), cmdutil.WithExitCode("the service does not answer: "+err.Error(), cmdutil.ExitUnreachable))
+			report.stopErr = cmp.Or(ctx.Err(), cmdutil.WithExitCode("the service does not answer: "+err.Error(), cmdutil.ExitUnreachable))
 			break
 		}
 		switch {
@@ -91,7 +91,7 @@ func (t *tryReport) print(r *cmdutil.Runtime) (err error) {
 	if t.Failed > 0 {
 		err = cmp.Or(err, cmdutil.Incomplete(""))
 	}
-	return errors.Join(t.stopped, err)
+	return errors.Join(t.stopErr, err)
 }
 
 func (t *tryReport) writeCSV(w *csvlist.Writer) error {

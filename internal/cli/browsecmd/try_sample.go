@@ -18,8 +18,8 @@ const (
 	maxTryBytes = 256 << 20
 
 	// These estimate the memory of the structures around the bytes of a message, and of each header.
-	tryOverhead       = 2 << 10
-	tryHeaderOverhead = 64
+	bytesPerMessage = 2 << 10
+	bytesPerHeader  = 64
 )
 
 var errSampleFull = errors.New("the sample is full")
@@ -34,8 +34,8 @@ type trySample struct {
 	bytes    int  // an estimate of their memory
 	hasMore  bool // further messages match, beyond the limit
 
-	misfits int // messages that are left out because the changes do not fit them
-	secrets int // messages that are left out because the setting sensitive_keys may forbid sending them again
+	editFailures int // messages that are left out because the changes do not fit them
+	secrets      int // messages that are left out because the setting sensitive_keys may forbid sending them again
 }
 
 // add adds an edited copy of the message that load returns, or counts that message as left out. position counts from 0.
@@ -55,12 +55,12 @@ func (s *trySample) add(position int, load func() (*broker.Stored, error)) error
 	}
 	if len(s.changes) > 0 {
 		if m, err = s.changes.Apply(m, s.Hiding().Rules); err != nil {
-			s.addMisfit(position, err)
+			s.addEditFailure(position, err)
 			return nil
 		}
 	}
 	s.bytes += estimateMemory(m)
-	if s.bytes > maxTryBytes && len(s.messages) > 0 {
+	if s.bytes > maxTryBytes && len(s.messages) > 0 { // A single message may be of any size.
 		return cmdutil.Usagef("nothing was tried: these messages need more than %d MiB, so give --limit %d", maxTryBytes>>20, len(s.messages))
 	}
 	kept := *m
@@ -73,18 +73,18 @@ func (s *trySample) add(position int, load func() (*broker.Stored, error)) error
 
 func estimateMemory(m *broker.Stored) int {
 	headersAndProperties := len(envelope.Append(nil, m))
-	return len(m.Message.Body) + headersAndProperties + tryOverhead + len(m.Message.Headers)*tryHeaderOverhead
+	return len(m.Message.Body) + headersAndProperties + bytesPerMessage + len(m.Message.Headers)*bytesPerHeader
 }
 
-// addMisfit counts a message that the changes do not fit. It says why for the first few.
-func (s *trySample) addMisfit(position int, why error) {
-	s.misfits++
-	if s.misfits <= failures.Samples {
+// addEditFailure counts a message that the changes do not fit. It says why for the first few.
+func (s *trySample) addEditFailure(position int, why error) {
+	s.editFailures++
+	if s.editFailures <= failures.Samples {
 		s.Warnf("#%d is not tried: %v", position+1, why)
 	}
 }
 
-func (s *trySample) leftOut() int { return s.misfits + s.secrets }
+func (s *trySample) leftOut() int { return s.editFailures + s.secrets }
 
 func (s *trySample) selected() int { return len(s.messages) + s.leftOut() }
 
@@ -100,8 +100,8 @@ func (s *trySample) searchLimit() int {
 // checkLeftOut returns an error that counts the messages that were left out, if there are any.
 func (s *trySample) checkLeftOut() error {
 	var reasons []string
-	if s.misfits > 0 {
-		reasons = append(reasons, "the changes do not fit "+textfmt.Count(s.misfits, "message"))
+	if s.editFailures > 0 {
+		reasons = append(reasons, "the changes do not fit "+textfmt.Count(s.editFailures, "message"))
 	}
 	if s.secrets > 0 {
 		reasons = append(reasons, "left out "+textfmt.Count(s.secrets, "message")+": what may match sensitive_keys is never sent again")

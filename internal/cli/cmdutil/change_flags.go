@@ -77,8 +77,8 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 	if err := f.applyHeaders(edit.Headers); err != nil {
 		return edit, err
 	}
-	for _, text := range slices.Concat(f.removeHeaders, f.setHeaders) {
-		name, _, _ := strings.Cut(text, "=")
+	for _, flagValue := range slices.Concat(f.removeHeaders, f.setHeaders) {
+		name, _, _ := strings.Cut(flagValue, "=")
 		if err := msgdiff.CheckHeader(m.Message, name); err != nil {
 			return edit, AsUsage(err)
 		}
@@ -88,7 +88,7 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 		return edit, AsUsage(err)
 	}
 	edit.What = msgdiff.Summary(m, edit)
-	if edit.What == "" {
+	if edit.What == "" { // the summary lists no change
 		return edit, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
 	f.Diff = r.Hiding().Diff(m, edit)
@@ -142,7 +142,7 @@ func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
 		if !ok || name == "" || strings.HasPrefix(name, broker.HeaderPrefix) {
 			return Usagef("--set-header must be NAME=VALUE, for a header that is not Holdfast's own, not %q", text)
 		}
-		headers[name], err = typed.ParseLike(headers[name], value)
+		headers[name], err = typed.ParseLike(headers[name], value) // as the type of the old value
 		if err != nil {
 			return Usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, textfmt.ShellWord(name))
 		}

@@ -68,7 +68,7 @@ func (p *Printer) printCSV(list io.Reader) error {
 		_, err := io.Copy(p.Stdout, list)
 		return err
 	}
-	text, err := io.ReadAll(list)
+	text, err := io.ReadAll(list) // after an error, still print what was read
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
 		fmt.Fprintln(p.Stdout, render.Printable(strings.TrimRight(line, "\r\n")))
 	}

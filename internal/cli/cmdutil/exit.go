@@ -107,15 +107,15 @@ func (e *exitCodeError) Error() string { return e.text }
 // WithExitCode returns an error that ends the command with this exit code. An empty text prints nothing.
 func WithExitCode(text string, code int) error { return &exitCodeError{text, code} }
 
-// ReplayResultError returns the error of a replay that has waited for the outcomes of its messages. ends counts the
+// ReplayResultError returns the error of a replay that has waited for the outcomes of its messages. outcomes counts the
 // messages by outcome, and replayErr is the error of the replay itself, or nil. If messages failed again, they decide
 // the exit code.
-func ReplayResultError(ends map[triage.End]int, replayErr error) error {
-	switch unresolved := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
-	case ends[triage.EndOther] > 0:
-		return errors.Join(replayErr, WithExitCode(fmt.Sprintf("%s failed for another reason than before", textfmt.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
-	case ends[triage.EndSame] > 0:
-		return errors.Join(replayErr, WithExitCode(fmt.Sprintf("%s failed again for the same reason", textfmt.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
+func ReplayResultError(outcomes map[triage.End]int, replayErr error) error {
+	switch unresolved := outcomes[triage.EndUnknown] + outcomes[triage.EndWaiting]; {
+	case outcomes[triage.EndOther] > 0:
+		return errors.Join(replayErr, WithExitCode(fmt.Sprintf("%s failed for another reason than before", textfmt.Count(outcomes[triage.EndOther], "message")), ExitFailedOtherwise))
+	case outcomes[triage.EndSame] > 0:
+		return errors.Join(replayErr, WithExitCode(fmt.Sprintf("%s failed again for the same reason", textfmt.Count(outcomes[triage.EndSame], "message")), ExitFailedAgain))
 	case replayErr != nil:
 		return replayErr
 	case unresolved > 0:

@@ -31,7 +31,7 @@ func PrintError(w io.Writer, err error) {
 		if strings.TrimSpace(line) == context.Canceled.Error() {
 			continue // the advice says "ended by a signal" instead
 		}
-		line = strings.TrimPrefix(strings.TrimPrefix(line, "holdfast: "), "triage: ")
+		line = strings.TrimPrefix(strings.TrimPrefix(line, "holdfast: "), "triage: ") // the libraries' prefixes
 		fmt.Fprintf(w, "holdfast: %s\n", render.Printable(strings.ReplaceAll(line, "\t", "  ")))
 	}
 	if advice := ErrorAdvice(err); advice != "" {
@@ -62,7 +62,7 @@ func ErrorAdvice(err error) string {
 		return "check that the broker is up, and the address in --broker, HOLDFAST_BROKER or AMQP_URL"
 	case errors.Is(err, broker.ErrUnrouted):
 		return "no queue took the copy, so its original stays: check that the target exists, then run the same command again"
-	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):
+	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission): // a denial has other causes
 		return "the broker refused the copy, so its original stays: the target may be full, or the message too large; fix that, then run the same command again"
 	case errors.Is(err, broker.ErrUnknown):
 		return unconfirmedAdvice(err)

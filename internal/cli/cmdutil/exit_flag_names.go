@@ -11,12 +11,12 @@ import (
 )
 
 // Holdfast's libraries name Go fields in their errors, as in "consumer: Config.Prefetch must …". A user of the command
-// cannot set a field, so NameFlags rewrites that to "--prefetch must …". It first replaces whole phrases by fieldWords,
-// and then each remaining field by its flag.
+// cannot set a field, so NameFlags rewrites that to "--prefetch must …". It first applies phraseReplacer,
+// and then replaces each remaining field by its flag.
 
-// fieldWords rewords the phrases that cannot be translated field by field, mostly because a field has no flag. A
+// phraseReplacer rewords the phrases that cannot be translated field by field, mostly because a field has no flag. A
 // replacement may name another field, such as Config.URL, which then becomes a flag in its turn.
-var fieldWords = strings.NewReplacer(
+var phraseReplacer = strings.NewReplacer(
 	"Config.AWS is not given, and the settings", "the AWS settings",
 	"neither Config.AWS nor the environment names a region", "the environment names none",
 	"Config.ParkedSuffix, Config.HoldSuffix or ", "the queue's name or ",
@@ -48,8 +48,8 @@ var (
 	// libraryError matches a line that contains the error of one of Holdfast's libraries, by that library's prefix.
 	libraryError = regexp.MustCompile(`(^|: )(rabbitmq|jetstream|rocketmq|kafka|awssqs|gcppubsub|embedded|holdfast|store|policy|consumer|producer|relay|reaper|brake): `)
 
-	// quotedOrNot splits a line into its quoted strings and the text between them.
-	quotedOrNot = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|[^"]+`)
+	// quotedOrPlainPart splits a line into its quoted strings and the text between them.
+	quotedOrPlainPart = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|[^"]+`)
 
 	// goField matches the mention of a field, such as "Policy.Ladder[2] must" or "brake: Window must". Its groups are:
 	//
@@ -80,11 +80,11 @@ func NameFlags(cmd *cobra.Command, err error) error {
 	var text strings.Builder
 	for line := range strings.Lines(err.Error()) {
 		if libraryError.MatchString(line) {
-			line = quotedOrNot.ReplaceAllStringFunc(line, func(part string) string {
+			line = quotedOrPlainPart.ReplaceAllStringFunc(line, func(part string) string {
 				if part[0] == '"' {
 					return part
 				}
-				return goField.ReplaceAllStringFunc(fieldWords.Replace(part), func(field string) string { return nameField(cmd, field) })
+				return goField.ReplaceAllStringFunc(phraseReplacer.Replace(part), func(field string) string { return nameField(cmd, field) })
 			})
 		}
 		text.WriteString(line)
@@ -102,8 +102,8 @@ func nameField(cmd *cobra.Command, match string) string {
 	if after == "" && !strings.HasSuffix(owner, ".") {
 		return match // probably no field, but a capitalised word after a library's prefix
 	}
-	withDashes := strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))
-	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], fieldFlags[field], withDashes))
+	kebabCase := strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))
+	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], fieldFlags[field], kebabCase))
 	if i, err := strconv.Atoi(index); err == nil {
 		name = fmt.Sprintf("entry %d of %s", i+1, name)
 	}

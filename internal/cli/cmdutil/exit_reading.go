@@ -9,10 +9,11 @@ import (
 )
 
 // When a broker does not answer a request, the usual advice warns that a second run may duplicate messages. That is
-// wrong for a command that sends none. So Execute wraps the errors of such commands in a readOnlyError, which
-// ErrorAdvice looks for.
+// wrong for a command that only reads. So Execute wraps the errors of readOnlyCommands, of a dry run and of an export
+// without --remove in a readOnlyError, which ErrorAdvice looks for. Commands that remove messages, such as discard and
+// export --remove, are not marked, although they send none.
 
-// readOnlyCommands read from a broker, and send no message to it.
+// readOnlyCommands only read from a broker, whatever their flags.
 var readOnlyCommands = []string{"parked", "peek", "show", "try", "queue", "queue show", "messages", "doctor"}
 
 // readOnlyError marks the error of a command that only reads.
@@ -27,9 +28,9 @@ func markIfReading(cmd *cobra.Command, err error) error {
 	if cmd == nil {
 		return err
 	}
-	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
-	isPlainExport := path == "export" && !isFlagOn(cmd, "remove")
-	if slices.Contains(readOnlyCommands, path) || isFlagOn(cmd, "dry-run") || isPlainExport {
+	_, subcommand, _ := strings.Cut(cmd.CommandPath(), " ") // without the program's name
+	isPlainExport := subcommand == "export" && !isFlagOn(cmd, "remove")
+	if slices.Contains(readOnlyCommands, subcommand) || isFlagOn(cmd, "dry-run") || isPlainExport {
 		return &readOnlyError{err}
 	}
 	return err

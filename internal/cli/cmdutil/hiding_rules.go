@@ -27,7 +27,7 @@ import (
 // hidingRules are the settings hide and sensitive_keys of the file in HOLDFAST_CONFIG, of a failure store, or of both.
 type hidingRules struct {
 	hide         failures.Hiding
-	values       redact.Rules     // hide, compiled
+	compiledHide redact.Rules
 	secrets      []sensitive.Rule // sensitive_keys, one rule from each source
 	isUnreadable bool             // the file has a mistake, so every message is treated as secret
 }
@@ -35,24 +35,25 @@ type hidingRules struct {
 // with returns r together with the settings of one more source.
 func (r hidingRules) with(hide failures.Hiding, secrets sensitive.Rule) hidingRules {
 	r.hide = failures.Hiding{Headers: slices.Concat(r.hide.Headers, hide.Headers), Fields: slices.Concat(r.hide.Fields, hide.Fields)}
-	r.values = redact.New(r.hide.Headers, r.hide.Fields)
+	r.compiledHide = redact.New(r.hide.Headers, r.hide.Fields)
 	r.secrets = append(slices.Clone(r.secrets), secrets)
 	return r
 }
 
+// isSecret reports whether m matches sensitive_keys, or is itself marked as secret.
 func (r *hidingRules) isSecret(m *broker.Stored) bool {
 	return sensitive.IsHidden(m) || slices.ContainsFunc(r.secrets, func(rule sensitive.Rule) bool { return moves.RuleCovers(rule, m) })
 }
 
 func (r *hidingRules) mayBeSecret(m *broker.Stored) bool { return r.isUnreadable || r.isSecret(m) }
 
-// view masks m for people. For an edit, versions has the message before or after it: the error of m may quote a hidden
-// value that only such a version has.
-func (r *hidingRules) view(m *broker.Stored, versions ...*broker.Message) *masked.Message {
+// view masks m for people. If m is being edited, otherVersions has the message before or after the edit: the error of m
+// may quote a hidden value that only such a version has.
+func (r *hidingRules) view(m *broker.Stored, otherVersions ...*broker.Message) *masked.Message {
 	if r.mayBeSecret(m) {
 		return masked.Entirely(m)
 	}
-	return masked.Of(r.values, m, versions...)
+	return masked.Of(r.compiledHide, m, otherVersions...)
 }
 
 // viewForPrograms masks m for output that programs read. It returns nil, which means no masks, if m is not secret and
@@ -61,18 +62,18 @@ func (r *hidingRules) viewForPrograms(m *broker.Stored) *masked.Message {
 	switch {
 	case r.mayBeSecret(m):
 		return masked.Entirely(m)
-	case r.values.Empty():
+	case r.compiledHide.Empty():
 		return nil
 	}
-	return masked.ByRules(r.values, m)
+	return masked.ByRules(r.compiledHide, m)
 }
 
 // Hiding returns the command's [Hiding]. Its first call reads the file in HOLDFAST_CONFIG.
 func (r *Runtime) Hiding() *Hiding {
 	if r.hiding == nil {
-		configured := r.configuredHiding()
-		r.hiding = &Hiding{Rules: configured.values, configured: configured, printer: &r.Printer}
-		r.UsePolicy(r.policy) // completes the rules
+		configured := r.readConfigRules()
+		r.hiding = &Hiding{Rules: configured.compiledHide, configRules: configured, printer: &r.Printer}
+		r.UsePolicy(r.policy) // sets configAndStoreRules, even if no store is open
 	}
 	return r.hiding
 }
@@ -83,14 +84,14 @@ func (r *Runtime) UsePolicy(p failures.Policy) {
 	r.policy = p
 	if h := r.hiding; h != nil {
 		secrets, _ := sensitive.Parse(p.SensitiveKeys) // the store has checked them
-		h.configured = h.configured.widened(r.widen)
-		h.all = h.configured.with(p.Hide, secrets).widened(r.widen)
-		h.last = lastView{}
+		h.configRules = h.configRules.widened(r.widen)
+		h.configAndStoreRules = h.configRules.with(p.Hide, secrets).widened(r.widen)
+		h.cache = cachedView{}
 	}
 }
 
-// hideSpellingsOf widens the rules for secret messages by the spellings of queues on b.
-func (r *Runtime) hideSpellingsOf(ctx context.Context, b app.Broker) {
+// useBrokerSpellings widens the rules for secret messages by the spellings of queues on b.
+func (r *Runtime) useBrokerSpellings(ctx context.Context, b app.Broker) {
 	r.widen = func(rule sensitive.Rule) sensitive.Rule { return secretnames.Widen(ctx, rule, b) }
 	r.UsePolicy(r.policy)
 }
@@ -102,7 +103,7 @@ func (r *Runtime) UseSpellings(load func() (resolve.Table, error)) error {
 	if r.widen != nil || r.FlagOrEnv("", ConfigVariables) == "" {
 		return nil
 	}
-	names, err := load()
+	names, err := load() // r.widen is set even if this fails, so a later call does not load again
 	r.widen = func(rule sensitive.Rule) sensitive.Rule { return secretnames.WidenByTable(rule, names) }
 	r.UsePolicy(r.policy)
 	return err
@@ -120,8 +121,8 @@ func (r hidingRules) widened(widen func(sensitive.Rule) sensitive.Rule) hidingRu
 	return r
 }
 
-// configuredHiding reads the rules from the file in HOLDFAST_CONFIG.
-func (r *Runtime) configuredHiding() hidingRules {
+// readConfigRules reads the rules from the file in HOLDFAST_CONFIG.
+func (r *Runtime) readConfigRules() hidingRules {
 	name := r.FlagOrEnv("", ConfigVariables)
 	if name == "" {
 		return hidingRules{}

@@ -38,13 +38,13 @@ func (r *Runtime) RemovalWarnings(ctx context.Context, f *ManagementFlags, queue
 // cover hundreds of them.
 func DescribeRemovals(byQueue map[string]string) (sentences []string) {
 	const maxNames = 3
-	byRule := map[string][]string{}
+	queuesByPhrase := map[string][]string{}
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
-		byRule[byQueue[queue]] = append(byRule[byQueue[queue]], queue)
+		queuesByPhrase[byQueue[queue]] = append(queuesByPhrase[byQueue[queue]], queue)
 	}
-	delete(byRule, "")
-	for _, when := range slices.Sorted(maps.Keys(byRule)) {
-		queues := byRule[when]
+	delete(queuesByPhrase, "")
+	for _, when := range slices.Sorted(maps.Keys(queuesByPhrase)) {
+		queues := queuesByPhrase[when]
 		names := strings.Join(queues[:min(len(queues), maxNames)], ", ")
 		if len(queues) > maxNames {
 			names += fmt.Sprintf(" and %d more", len(queues)-maxNames)

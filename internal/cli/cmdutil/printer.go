@@ -79,7 +79,7 @@ func (p *Printer) Confirm(ctx context.Context, format string, args ...any) error
 	if p.Yes || !p.StdinTerminal {
 		return nil
 	}
-	if a := strings.ToLower(p.Ask(ctx, fmt.Sprintf(format, args...)+" [y/N]")); a != "y" && a != "yes" {
+	if answer := strings.ToLower(p.Ask(ctx, fmt.Sprintf(format, args...)+" [y/N]")); answer != "y" && answer != "yes" {
 		return errDeclined
 	}
 	return nil

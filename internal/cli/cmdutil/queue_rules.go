@@ -33,7 +33,9 @@ func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc 
 	}
 	var err error
 	if api.URL, api.VHost, err = f.Address(r, brokerURL); err != nil {
-		return func(context.Context, string) queues.Rules { // nothing is known, so assume unacknowledged messages
+		// The API cannot be asked. Say why the rules are Unknown, and that they are Required if the user has named the
+		// API. Assume that the queue has unacknowledged (Unsettled) messages.
+		return func(context.Context, string) queues.Rules {
 			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}
 	}

@@ -41,7 +41,7 @@ func AddRetryPermitted(cmd *cobra.Command, permitted *bool) {
 // ReplayFlagArgs returns the options of req as the flags that replay and plan new share, for a suggested command line.
 func ReplayFlagArgs(req failures.Request) []string {
 	flags := slices.Concat(FlagArgs("to-queue", req.Queue), FlagArgs("refuse-keys", req.RefuseKeys...), FlagArgs("accept-risk", req.AcceptRisks...))
-	if req.Expiration != triage.ExpirationDrop {
+	if req.Expiration != triage.ExpirationDrop { // a replay drops it by default
 		flags = append(flags, FlagArgs("expiration", string(req.Expiration))...)
 	}
 	if req.AcceptOrigin {

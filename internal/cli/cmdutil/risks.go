@@ -22,10 +22,10 @@ func AddAcceptRisk(cmd *cobra.Command, codes *[]string) {
 	cmd.Flags().StringSliceVar(codes, "accept-risk", nil, "go ahead despite the risk with this `CODE`, which a refusal names (repeatable); --yes does not")
 }
 
-// NewChecker returns a checker that obeys --yes and --accept-risk, whose values are in accepted, and that prints its
-// warnings. It adds no facts about the broker to cfg: see [Runtime.NewCopyChecker] for that.
-func (r *Runtime) NewChecker(cfg moves.Config, accepted []string) (*moves.Checker, error) {
-	codes, err := queues.ParseCodes(accepted)
+// NewChecker returns a checker that obeys --yes and --accept-risk, whose values are in acceptedRisks, and that prints
+// its warnings. It adds no facts about the broker to cfg: see [Runtime.NewCopyChecker] for that.
+func (r *Runtime) NewChecker(cfg moves.Config, acceptedRisks []string) (*moves.Checker, error) {
+	codes, err := queues.ParseCodes(acceptedRisks)
 	if err != nil {
 		return nil, Usagef("--accept-risk: %w", err)
 	}
@@ -38,13 +38,13 @@ func (r *Runtime) NewChecker(cfg moves.Config, accepted []string) (*moves.Checke
 // NewCopyChecker returns a checker for a command that publishes copies of messages to b. Unlike [Runtime.NewChecker],
 // it also supplies the limits of b's queues, and the setting sensitive_keys, which selects messages that must not be
 // replayed.
-func (r *Runtime) NewCopyChecker(b app.Broker, api *ManagementFlags, cfg moves.Config, accepted []string) (checker *moves.Checker, err error) {
+func (r *Runtime) NewCopyChecker(b app.Broker, api *ManagementFlags, cfg moves.Config, acceptedRisks []string) (checker *moves.Checker, err error) {
 	cfg.Driver = b
 	cfg.Rules = r.QueueRules(b, api)
 	if cfg.Secrets, err = r.sensitiveKeys(b); err != nil {
 		return nil, Usagef("sensitive_keys in HOLDFAST_CONFIG cannot be used: %w", err)
 	}
-	return r.NewChecker(cfg, accepted)
+	return r.NewChecker(cfg, acceptedRisks)
 }
 
 // sensitiveKeys reads the setting sensitive_keys from the file in HOLDFAST_CONFIG.
@@ -69,7 +69,7 @@ func (r *Runtime) warnOfRisk(risk queues.Risk) {
 	switch {
 	case risk.Level == queues.Refuse:
 		r.Warnf("this is refused: %s", WordRefusals(risk.String()))
-	case risk.Code == queues.OtherNamespace:
+	case risk.Code == queues.OtherNamespace: // Names starts with that namespace
 		r.Warnf("%s: then give --namespace %s", risk.Text(), textfmt.ShellWord(risk.Names[0]))
 	default:
 		r.Warnf("%s", risk.Text())

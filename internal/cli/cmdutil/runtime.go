@@ -37,8 +37,8 @@ type Runtime struct {
 	// broker or a store can supply those spellings.
 	widen func(sensitive.Rule) sensitive.Rule
 
-	warnedURL   string    // the last URL that [Runtime.WarnAboutURL] has warned about
-	notedFolder sync.Once // limits [Runtime.NoteEmbeddedFolder] to one note
+	warnedURL        string    // the last URL that [Runtime.WarnAboutURL] has warned about
+	embeddedNoteOnce sync.Once // limits [Runtime.NoteEmbeddedFolder] to one note
 }
 
 // Execute builds the command tree, runs one command line and returns its exit code. A stop signal cancels the command's
@@ -94,7 +94,7 @@ func (r *Runtime) BrokerConfig(sharedParked bool) (app.Config, error) {
 // embedded broker, which runs inside a Holdfast program. Commands call it when they have found nothing: a relative
 // folder depends on the current directory, so they may have read the wrong broker.
 func (r *Runtime) NoteEmbeddedFolder() {
-	r.notedFolder.Do(func() { r.NoteEmbeddedFolderOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) })
+	r.embeddedNoteOnce.Do(func() { r.NoteEmbeddedFolderOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) })
 }
 
 // NoteEmbeddedFolderOf is [Runtime.NoteEmbeddedFolder] for the broker at url, but prints the note at each call.
@@ -105,7 +105,7 @@ func (r *Runtime) NoteEmbeddedFolderOf(url string) {
 }
 
 // OpenBroker opens the command's broker, which the caller must close. It does not create an embedded broker, because a
-// mistyped folder would then look like a broker without failed messages.
+// mistyped folder would then look like a broker without failed messages. sharedParked is as in [Runtime.BrokerConfig].
 func (r *Runtime) OpenBroker(ctx context.Context, sharedParked bool) (app.Broker, error) {
 	cfg, err := r.BrokerConfig(sharedParked)
 	if err != nil {
@@ -116,7 +116,8 @@ func (r *Runtime) OpenBroker(ctx context.Context, sharedParked bool) (app.Broker
 	if err != nil {
 		return nil, err
 	}
-	r.hideSpellingsOf(ctx, b)
+	r.useBrokerSpellings(ctx, b)
+	// The process that runs an embedded broker may be stopped, as by Ctrl-Z. Each request would then wait for a timeout.
 	if err := app.CheckOwnerAnswers(ctx, b); err != nil {
 		CloseBroker(b)
 		return nil, err
@@ -149,7 +150,7 @@ func (r *Runtime) WithBrokerCreated(ctx context.Context, sharedParked bool, do f
 	if err != nil {
 		return err
 	}
-	r.hideSpellingsOf(ctx, b)
+	r.useBrokerSpellings(ctx, b)
 	defer CloseBroker(b)
 	return do(b)
 }

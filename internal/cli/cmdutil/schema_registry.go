@@ -10,7 +10,7 @@ import (
 // UseSchemaRegistry makes this process decode bodies with the registry that the environment names, if any.
 func (e Env) UseSchemaRegistry() error {
 	const variable = "HOLDFAST_SCHEMA_REGISTRY"
-	fromFile, err := e.urlInFile(variable)
+	fromFile, err := e.urlInFile(variable) // from HOLDFAST_SCHEMA_REGISTRY_FILE
 	url := e.FlagOrEnv(fromFile, Variables{variable})
 	if err != nil || url == "" {
 		return err

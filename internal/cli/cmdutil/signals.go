@@ -17,20 +17,20 @@ const duplicateSignalWindow = 100 * time.Millisecond
 // From the first signal on, it also catches SIGPIPE. If the log goes to tee(1), Ctrl-C ends that too, and the next log
 // line would kill this process in the middle of its shutdown.
 func stopSignals() <-chan os.Signal {
-	caught, signals := make(chan os.Signal, 2), make(chan os.Signal)
+	caught, forwarded := make(chan os.Signal, 2), make(chan os.Signal)
 	signal.Notify(caught, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // under nohup(1), Notify would make a hangup count again
 		signal.Notify(caught, syscall.SIGHUP)
 	}
 	go func() {
 		first := <-caught
-		CatchSIGPIPE()
-		signals <- first
+		CatchSIGPIPE() // for the rest of the process's life
+		forwarded <- first
 		for s := range caught {
-			signals <- s
+			forwarded <- s
 		}
 	}()
-	return signals
+	return forwarded
 }
 
 // withSignals returns a context that the first stop signal cancels. A second signal ends the process at once.
@@ -72,9 +72,9 @@ func (e Env) IgnoreSignals() { e.ignoresSignals.Store(true) }
 // command whose output goes to head(1) must still requeue its unacknowledged messages. Otherwise their order changes,
 // and a quorum queue counts a delivery against its limit.
 func CatchSIGPIPE() (end func()) {
-	unread := make(chan os.Signal, 1)
-	signal.Notify(unread, syscall.SIGPIPE) // not signal.Ignore, which a child such as an editor would inherit
-	return func() { signal.Stop(unread) }
+	neverRead := make(chan os.Signal, 1)
+	signal.Notify(neverRead, syscall.SIGPIPE) // not signal.Ignore, which a child such as an editor would inherit
+	return func() { signal.Stop(neverRead) }
 }
 
 func signalNumber(s os.Signal) int {

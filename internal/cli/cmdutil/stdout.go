@@ -36,7 +36,7 @@ func (s *stdoutWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// flush waits until the reader has taken everything, and returns the first error of a write.
+// flush waits until the reader has taken everything, even after a stop signal. It returns the first error of a write.
 func (s *stdoutWriter) flush() error { return s.wait(nil) }
 
 // wait blocks until all pending bytes are written or stop is closed. It returns the first error of a write.

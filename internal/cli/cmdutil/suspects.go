@@ -19,9 +19,9 @@ import (
 // MaxShownSuspects is the most suspects that the text output lists.
 const MaxShownSuspects = 10
 
-// NewParker returns a parker, which finds and parks the suspects on b. accepted are the values of --accept-risk.
-func (r *Runtime) NewParker(b app.Broker, api *ManagementFlags, accepted []string) (parking.Parker, error) {
-	checker, err := r.NewCopyChecker(b, api, moves.Config{}, accepted)
+// NewParker returns a parker, which finds and parks the suspects on b. acceptedRisks are the values of --accept-risk.
+func (r *Runtime) NewParker(b app.Broker, api *ManagementFlags, acceptedRisks []string) (parking.Parker, error) {
+	checker, err := r.NewCopyChecker(b, api, moves.Config{}, acceptedRisks)
 	return parking.Parker{Checker: checker, Show: r.WithoutHidden}, err
 }
 
@@ -40,8 +40,8 @@ func (r *Runtime) PrintSuspects(report parking.Report) {
 	if len(report.Suspects)+len(report.Heads) > 0 {
 		fmt.Fprintln(r.Stdout)
 	}
-	for _, text := range report.Doubts {
-		fmt.Fprintln(r.Stdout, "not sure: "+render.Printable(text))
+	for _, whyIncomplete := range report.Doubts {
+		fmt.Fprintln(r.Stdout, "not sure: "+render.Printable(whyIncomplete))
 	}
 }
 

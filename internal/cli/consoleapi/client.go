@@ -19,14 +19,14 @@ import (
 )
 
 // IsURL reports whether the address of a failure store, as in --store, names a console and not a database.
-func IsURL(raw string) bool {
-	scheme, _, _ := strings.Cut(strings.ToLower(raw), ":")
+func IsURL(rawURL string) bool {
+	scheme, _, _ := strings.Cut(strings.ToLower(rawURL), ":")
 	return scheme == "http" || scheme == "https"
 }
 
 // ParseURL checks the address of a console. It returns a canonical spelling, under which that console's token is saved.
-func ParseURL(raw string) (string, error) {
-	u, err := address.Parse(strings.TrimSpace(raw))
+func ParseURL(rawURL string) (string, error) {
+	u, err := address.Parse(strings.TrimSpace(rawURL))
 	if err != nil || !isPlainWebAddress(u) {
 		return "", cmdutil.Usagef("the address of a console looks like https://ops.example.com/holdfast, without a user, a password or parameters")
 	}
@@ -85,7 +85,7 @@ func (c *Client) call(ctx context.Context, method, route string, params url.Valu
 		result = new(struct{})
 	}
 	if err := json.NewDecoder(body).Decode(result); err != nil {
-		return c.noAnswer(ctx, method, err)
+		return c.noAnswerError(ctx, method, err)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (c *Client) send(ctx context.Context, method, route string, params url.Valu
 	response, err := httpClient.Do(request)
 	// Unwrap a url.Error, because it quotes the URL, and a filter in the query may contain a customer's data.
 	if urlErr, ok := errors.AsType[*url.Error](err); ok {
-		return nil, c.noAnswer(ctx, method, urlErr.Err)
+		return nil, c.noAnswerError(ctx, method, urlErr.Err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (c *Client) send(ctx context.Context, method, route string, params url.Valu
 		return response.Body, nil
 	}
 	defer func() { _ = response.Body.Close() }() // it was only read
-	return nil, c.refusal(ctx, method, response)
+	return nil, c.responseError(ctx, method, response)
 }
 
 // newRequest puts params into the query of a GET, or into the body of a POST. That body is a form, because JSON cannot
@@ -121,7 +121,7 @@ func (c *Client) newRequest(ctx context.Context, method, route string, params ur
 	}
 	request, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(form))
 	if err != nil {
-		return nil, fmt.Errorf("no request can be made for %s", c.URL)
+		return nil, fmt.Errorf("no request can be made for %s", c.URL) // err may quote the query, with a customer's data
 	}
 	if method == http.MethodPost {
 		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")

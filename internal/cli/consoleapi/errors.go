@@ -28,7 +28,7 @@ func (e *Error) Unwrap() error { return errorByStatus[e.Status] }
 var errorByStatus = map[int]error{
 	http.StatusBadRequest: failures.ErrInvalid, http.StatusNotFound: failures.ErrNotFound, http.StatusConflict: failures.ErrConflict,
 	http.StatusUnauthorized: store.ErrRefused, http.StatusForbidden: store.ErrRefused,
-	http.StatusServiceUnavailable: cmdutil.WithExitCode("", cmdutil.ExitUnreachable),
+	http.StatusServiceUnavailable: cmdutil.WithExitCode("", cmdutil.ExitUnreachable), // only sets the exit code
 }
 
 // IsSignedOut reports whether the console has refused a request because its token is missing or invalid.
@@ -37,9 +37,9 @@ func IsSignedOut(err error) bool {
 	return ok && refused.Status == http.StatusUnauthorized
 }
 
-// refusal turns an unsuccessful response into an error. It quotes the response only if that is a console's JSON error,
-// because another server, such as a proxy, may echo the request with its token.
-func (c *Client) refusal(ctx context.Context, method string, response *http.Response) error {
+// responseError turns an unsuccessful response into an error. It quotes the response only if that is a console's JSON
+// error, because another server, such as a proxy, may echo the request with its token.
+func (c *Client) responseError(ctx context.Context, method string, response *http.Response) error {
 	const maxErrorBytes = 1 << 20
 	code := response.StatusCode
 	refused := &Error{}
@@ -47,7 +47,7 @@ func (c *Client) refusal(ctx context.Context, method string, response *http.Resp
 	isFromConsole := err == nil && refused.Status == code // a console repeats the status in its JSON
 	switch {
 	case !isFromConsole && code >= http.StatusInternalServerError:
-		return c.noAnswer(ctx, method, fmt.Errorf("status %d", code))
+		return c.noAnswerError(ctx, method, fmt.Errorf("status %d", code))
 	case !isFromConsole || refused.Text == "":
 		return cmdutil.WithExitCode(fmt.Sprintf("%s answers with status %d, but not as a Holdfast console does. Check the address. "+
 			"A proxy in front of it must pass on requests to /api/v1/ without a redirect", c.URL, code), cmdutil.ExitUnreachable)
@@ -59,9 +59,9 @@ func (c *Client) refusal(ctx context.Context, method string, response *http.Resp
 	return refused
 }
 
-// noAnswer returns the error for a request that got no usable answer. If the request may have changed something, the
-// error says so.
-func (c *Client) noAnswer(ctx context.Context, method string, cause error) error {
+// noAnswerError returns the error for a request that got no usable answer. If the request may have changed something,
+// the error says so.
+func (c *Client) noAnswerError(ctx context.Context, method string, cause error) error {
 	text := fmt.Sprintf("the console at %s does not answer: %v", c.URL, cause)
 	err := cmdutil.WithExitCode(text, cmdutil.ExitUnreachable)
 	if errors.Is(ctx.Err(), context.Canceled) {

@@ -92,8 +92,8 @@ func CleanToken(text string) (string, error) {
 }
 
 // Open returns a client with the user's token for a console. It sends no request.
-func Open(raw string, getenv func(string) string) (*Client, error) {
-	consoleURL, err := ParseURL(raw)
+func Open(rawURL string, getenv func(string) string) (*Client, error) {
+	consoleURL, err := ParseURL(rawURL)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 // NewChaos returns the command holdfast chaos.
 func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 	var cfg chaos.Config
-	var commands []string
+	var faultCommands []string
 	cmd := &cobra.Command{
 		Use:   "chaos",
 		Short: "Cause faults on queues of its own on your broker, and account for every message",
@@ -42,7 +42,7 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 				cfg.Duration = 0 // no limit
 			}
 			cfg.Commands = map[string]string{}
-			for _, given := range commands {
+			for _, given := range faultCommands {
 				name, line, _ := strings.Cut(given, "=")
 				cfg.Commands[name] = line
 			}
@@ -54,7 +54,7 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 	flags.DurationVar(&cfg.Duration, "duration", time.Minute, "begin no fault after this time; with --faults, there is no limit unless you set one")
 	flags.IntVar(&cfg.Faults, "faults", 0, "stop after `N` faults")
 	flags.StringSliceVar(&cfg.Only, "only", nil, "cause only these `FAULTS`: "+strings.Join(chaos.Names(), ", "))
-	flags.StringArrayVar(&commands, "command", nil, "cause a fault by a shell command, as `FAULT=COMMAND` (repeatable): "+strings.Join(chaos.CommandFaults(), ", "))
+	flags.StringArrayVar(&faultCommands, "command", nil, "cause a fault by a shell command, as `FAULT=COMMAND` (repeatable): "+strings.Join(chaos.CommandFaults(), ", "))
 	flags.BoolVar(&cfg.Serve, "serve", false, "also run and kill holdfast serve, on a temporary store, and replay parked messages by plans")
 	flags.IntVar(&cfg.Replicas, "replicas", 1, "on JetStream, give the streams `N` replicas: 1 to 5; on Kafka, 1 means the cluster's default")
 	flags.DurationVar(&cfg.Patience, "patience", 4*time.Minute, "count a missing message as lost when nothing has happened for this long")

@@ -41,7 +41,7 @@ func (d *demoRun) run(ctx context.Context, scenario *demo.Demo) error {
 	case err != nil:
 		return err
 	}
-	examples, err := scenario.ExampleIDs(context.WithoutCancel(ctx))
+	examples, err := scenario.ExampleIDs(context.WithoutCancel(ctx)) // report a complete run even after Ctrl-C
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,9 @@ func (d *demoRun) nextSteps(examples demo.ExampleIDs) string {
 		return "The folder is kept. To look into its failure store:\n\n" + d.browseSuggestions(examples)
 	default:
 		return "Next:\n\n" +
-			formatCommands(d.DemoCommand+" --keep", "keeps running, with the web console", d.HoldfastCommand+" consume --help", "the sidecar, for a service in any language",
+			formatCommands(
+				d.DemoCommand+" --keep", "keeps running, with the web console",
+				d.HoldfastCommand+" consume --help", "the sidecar, for a service in any language",
 				d.HoldfastCommand+" console --help", "the dead letters that your broker has today")
 	}
 }
@@ -110,7 +112,7 @@ func (d *demoRun) browseSuggestions(examples demo.ExampleIDs) string {
 		"export HOLDFAST_BROKER=" + textfmt.ShellWord("embedded:"+demo.BrokerIn(d.dir)), "",
 		program + " groups state:all", "what has failed, in groups",
 	}
-	if examples.Plan != 0 {
+	if examples.Plan != 0 { // the scenario has made a plan, which is a replay from the store
 		pairs = append(pairs,
 			program+" messages state:all "+examples.Order, "find an order",
 			fmt.Sprint(program, " show ", examples.Message), "everything about it",

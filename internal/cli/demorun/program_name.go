@@ -28,14 +28,14 @@ func ProgramName(sourceFolder string) string {
 func nameOnPath(program string) string {
 	name := strings.TrimSuffix(filepath.Base(program), ".exe")
 	found, err := exec.LookPath(name)
-	if err == nil && (isSameFile(found, program) || inPackage.MatchString(filepath.ToSlash(program))) {
+	if err == nil && (isSameFile(found, program) || inPythonOrNodePackage.MatchString(filepath.ToSlash(program))) {
 		return name
 	}
 	return program
 }
 
-// inPackage matches the path of a binary that came with the package for Python or Node.
-var inPackage = regexp.MustCompile(`/(holdfast_mq|node_modules)/`)
+// inPythonOrNodePackage matches the path of a binary that came with one of those packages.
+var inPythonOrNodePackage = regexp.MustCompile(`/(holdfast_mq|node_modules)/`)
 
 func isSameFile(a, b string) bool {
 	first, errFirst := os.Stat(a)

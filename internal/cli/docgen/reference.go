@@ -97,6 +97,7 @@ var pageOnlyParts = regexp.MustCompile(`(?s)### Synopsis\n\n|### Options.*`)
 func describeCommand(cmd *cobra.Command) (string, error) {
 	var page strings.Builder
 	err := doc.GenMarkdown(cmd, &page)
+	// Shorten cobra's page: drop its subheadings and options, and turn the usage's code block into one line.
 	text := strings.Replace(pageOnlyParts.ReplaceAllString(page.String(), ""), "### Examples\n\n", "", 1)
 	text = strings.Replace(text, "```\n"+cmd.UseLine()+"\n```", "Usage: `"+cmd.UseLine()+"`", 1)
 	if cmd.Parent().HasParent() {

@@ -59,7 +59,7 @@ func variableRows(source fs.FS) (rows string, err error) {
 		switch {
 		case err != nil:
 			return err
-		case entry.Name() == "testenv", entry.Name() == "docgen":
+		case entry.Name() == "testenv", entry.Name() == "docgen": // not part of the holdfast program
 			return fs.SkipDir
 		case !strings.HasSuffix(path, ".go"), strings.HasSuffix(path, "_test.go"):
 			return nil
@@ -73,7 +73,7 @@ func variableRows(source fs.FS) (rows string, err error) {
 		return err
 	})
 	delete(found, "") // from the groups that did not match
-	others := ""
+	otherRows := ""
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		meaning, known := meanings[name]
 		row := fmt.Sprintf("| `%s` | %s |\n", name, meaning)
@@ -84,8 +84,8 @@ func variableRows(source fs.FS) (rows string, err error) {
 		case strings.HasPrefix(name, "HOLDFAST_"):
 			rows += row
 		default:
-			others += row
+			otherRows += row
 		}
 	}
-	return rows + others, err
+	return rows + otherRows, err
 }

@@ -11,13 +11,13 @@ import (
 
 // addSARIF registers the deprecated flag --sarif, which stays for existing scripts.
 func (f *doctorFlags) addSARIF(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.sarif, "sarif", "", "also write the result to `FILE`, as SARIF 2.1.0")
+	cmd.Flags().StringVar(&f.sarifFile, "sarif", "", "also write the result to `FILE`, as SARIF 2.1.0")
 	cmd.Flags().Lookup("sarif").Hidden = true
 	cmd.MarkFlagsMutuallyExclusive("watch", "sarif")
 }
 
 func (f *doctorFlags) writeSARIF(rep doctor.Report, version string) error {
-	return writeReport(f.sarif, func(w io.Writer) error {
+	return writeReport(f.sarifFile, func(w io.Writer) error {
 		return report.SARIF(w, rep, version) //nolint:staticcheck // the flag is deprecated, too
 	})
 }

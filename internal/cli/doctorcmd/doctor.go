@@ -21,16 +21,16 @@ import (
 )
 
 type doctorFlags struct {
-	sources  sourceFlags
-	baseline baselineFlags
-	only     []string
-	skip     []string
-	failOn   string
-	explain  bool
-	junit    string
-	sarif    string
-	watch    bool
-	every    time.Duration
+	sources   sourceFlags
+	baseline  baselineFlags
+	only      []string
+	skip      []string
+	failOn    string
+	explain   bool
+	junitFile string
+	sarifFile string
+	watch     bool
+	every     time.Duration
 }
 
 const (
@@ -74,7 +74,7 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringSliceVar(&f.skip, "skip", nil, "do not run these checks, by `ID` (repeatable)")
 	flags.BoolVar(&f.explain, "explain", false, "also show what users notice, what to keep in mind, and which page to read")
 	flags.StringVar(&f.failOn, "fail-on", doctor.Error.String(), "exit with code 1 at this severity or above: info, warning, error or never; never also accepts that some sources did not answer")
-	flags.StringVar(&f.junit, "junit", "", "also write the result to `FILE`, as JUnit XML")
+	flags.StringVar(&f.junitFile, "junit", "", "also write the result to `FILE`, as JUnit XML")
 	flags.BoolVar(&f.watch, "watch", false, "keep polling, and report what is new and what is gone")
 	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to poll with --watch: 1s to 24h")
 	f.addSARIF(cmd)
@@ -88,13 +88,13 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 // doctorRun is one run of the command.
 type doctorRun struct {
 	*cmdutil.Runtime
-	gather   app.GatherConfig   // the sources that flags and variables name, such as a broker or a database
-	targets  []app.GatherTarget // what this process examines itself: one set of sources for each broker
-	console  *consoleapi.Client // a web console that has findings; set only if there are no targets
-	checks   []doctor.Check
-	baseline *doctor.Baseline // the findings that the user has accepted; may be nil
-	failOn   doctor.Severity  // the lowest severity that fails the command; 0 is never
-	explain  bool
+	sourceConfig app.GatherConfig   // the sources that flags and variables name, such as a broker or a database
+	targets      []app.GatherTarget // what this process examines itself: one set of sources for each broker
+	console      *consoleapi.Client // a web console that has findings; set only if there are no targets
+	checks       []doctor.Check
+	baseline     *doctor.Baseline // the findings that the user has accepted; may be nil
+	failOn       doctor.Severity  // the lowest severity that fails the command; 0 is never
+	explain      bool
 }
 
 func (f *doctorFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
@@ -108,9 +108,10 @@ func (f *doctorFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if f.watch {
 		return d.watch(ctx, f.every)
 	}
+	// RabbitMQ's management API is polled twice, --observe apart. Tell a person why they are waiting.
 	hasRabbitMQ := slices.ContainsFunc(d.targets, func(t app.GatherTarget) bool { return t.Management != "" })
-	if hasRabbitMQ && d.gather.Observe > 0 && r.StderrTerminal {
-		r.Notef("looking twice, with %v between", d.gather.Observe)
+	if hasRabbitMQ && d.sourceConfig.Observe > 0 && r.StderrTerminal {
+		r.Notef("looking twice, with %v between", d.sourceConfig.Observe)
 	}
 	rep, err := d.runChecks(ctx)
 	if err != nil {
@@ -140,10 +141,10 @@ func (f *doctorFlags) prepare(r *cmdutil.Runtime) (*doctorRun, error) {
 	if d.baseline, err = f.baseline.load(); err != nil {
 		return nil, err
 	}
-	d.gather, err = f.sources.config(r)
+	d.sourceConfig, err = f.sources.config(r)
 	// A single run also compares the counters in the database of failed messages with its rows. That takes about a second
 	// for a million rows.
-	d.gather.Recount = !f.watch
+	d.sourceConfig.Recount = !f.watch
 	return d, err
 }
 
@@ -165,7 +166,7 @@ func selectChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, erro
 	for _, id := range append(slices.Clone(only), skip...) {
 		id = strings.ToUpper(strings.TrimSpace(id))
 		advice, retired := retiredChecks[id]
-		if retired && len(only) > 0 {
+		if retired && len(only) > 0 { // --skip accepts such an id, so that old scripts keep working
 			return nil, cmdutil.Usagef("check %s is retired: %s", id, advice)
 		}
 		if !retired && !slices.ContainsFunc(all, func(c doctor.Check) bool { return c.ID == id }) {
@@ -219,7 +220,7 @@ func (d *doctorRun) exitError(rep doctor.Report) error {
 // writeJUnit writes the file of --junit, if there is one.
 func (f *doctorFlags) writeJUnit(rep doctor.Report) error {
 	failOn, _ := parseFailOn(f.failOn) // prepare has checked it
-	return writeReport(f.junit, func(w io.Writer) error { return report.JUnit(w, rep, failOn) })
+	return writeReport(f.junitFile, func(w io.Writer) error { return report.JUnit(w, rep, failOn) })
 }
 
 // writeReport saves the output of write in file. It does nothing if file is empty.

@@ -16,21 +16,21 @@ import (
 
 // baselineFlags name a baseline: a file of findings that people have accepted, so that those no longer fail the doctor.
 type baselineFlags struct {
-	file  string // to read
-	write string // to create
+	readFrom string // --baseline
+	writeTo  string // --write-baseline
 }
 
 func (f *baselineFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.file, "baseline", "", "a JSON `FILE` of accepted findings, each with a reason, an owner and an expiry date")
-	cmd.Flags().StringVar(&f.write, "write-baseline", "", "write the findings to a new `FILE`; fill in reasons and owners there")
+	cmd.Flags().StringVar(&f.readFrom, "baseline", "", "a JSON `FILE` of accepted findings, each with a reason, an owner and an expiry date")
+	cmd.Flags().StringVar(&f.writeTo, "write-baseline", "", "write the findings to a new `FILE`; fill in reasons and owners there")
 }
 
 // load returns nil without --baseline.
 func (f *baselineFlags) load() (*doctor.Baseline, error) {
-	if f.file == "" {
+	if f.readFrom == "" {
 		return nil, nil
 	}
-	content, err := inputfile.Text(f.file, inputfile.Document)
+	content, err := inputfile.Text(f.readFrom, inputfile.Document)
 	if err != nil {
 		return nil, cmdutil.AsUsage(err)
 	}
@@ -44,16 +44,16 @@ func (f *baselineFlags) load() (*doctor.Baseline, error) {
 // save writes the file of --write-baseline, if there is one. It does not overwrite a file, because people may have
 // written their reasons into it.
 func (f *baselineFlags) save(r *cmdutil.Runtime, rep doctor.Report) error {
-	if f.write == "" {
+	if f.writeTo == "" {
 		return nil
 	}
 	content, err := json.MarshalIndent(doctor.NewBaseline(rep, r.Now()), "", "  ")
 	if err != nil {
 		return err
 	}
-	file, err := os.OpenFile(f.write, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	file, err := os.OpenFile(f.writeTo, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
-		return cmdutil.Usagef("--write-baseline: %s exists and stays as it is: name another file, and --baseline %s to take over what it accepts", f.write, f.write)
+		return cmdutil.Usagef("--write-baseline: %s exists and stays as it is: name another file, and --baseline %s to take over what it accepts", f.writeTo, f.writeTo)
 	}
 	if err != nil {
 		return cmdutil.AsUsage(err)
@@ -62,6 +62,6 @@ func (f *baselineFlags) save(r *cmdutil.Runtime, rep doctor.Report) error {
 	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	r.Notef("%s to fill in: %s", textfmt.Count(len(rep.Findings), "reason"), f.write)
+	r.Notef("%s to fill in: %s", textfmt.Count(len(rep.Findings), "reason"), f.writeTo)
 	return nil
 }

@@ -18,7 +18,7 @@ const sourceConsole doctor.Source = "console"
 // useConsole makes the run ask the console at url. Three flags do not work then: --watch and --junit need to know which
 // checks have run, and --queue needs the service's login to the broker.
 func (d *doctorRun) useConsole(url string, f *doctorFlags) (err error) {
-	if f.watch || f.junit != "" || len(f.sources.queues) > 0 {
+	if f.watch || f.junitFile != "" || len(f.sources.queues) > 0 {
 		return cmdutil.Usagef("--watch, --junit and --queue do not work through a console: give --broker")
 	}
 	if d.console, err = consoleapi.Open(url, d.Getenv); err != nil {
@@ -38,11 +38,12 @@ func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err erro
 		Standing []string         `json:"standing"` // Kafka partitions that make no progress, but may be healthy
 		Checks   int              `json:"checks"`   // how many have run
 	}
-	ctx, cancel := context.WithTimeout(ctx, d.gather.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, d.sourceConfig.Timeout)
 	defer cancel()
 	if err := d.console.Get(ctx, "doctor", nil, &page); err != nil {
 		return rep, err
 	}
+	// serve does not know of --only and --skip, so it may have run more checks than the user has selected.
 	rep = doctor.Report{Checks: d.checks, Blind: page.Blind, Standing: page.Standing, Ran: min(page.Checks, len(d.checks))}
 	// Apply --only and --skip. A newer serve may have checks that this program does not know, and their findings stay.
 	rep.Findings = slices.DeleteFunc(page.Findings, func(f doctor.Finding) bool {

@@ -62,9 +62,9 @@ func (d *doctorRun) emitReport(rep doctor.Report) error {
 }
 
 func (d *doctorRun) emitSummary(rep doctor.Report) error {
-	n := countBySeverity(rep)
+	bySeverity := countBySeverity(rep)
 	return d.EmitJSON(summaryLine{
-		Type: "summary", ExaminedAt: d.Now().UTC(), Errors: n[doctor.Error], Warnings: n[doctor.Warning], Infos: n[doctor.Info],
+		Type: "summary", ExaminedAt: d.Now().UTC(), Errors: bySeverity[doctor.Error], Warnings: bySeverity[doctor.Warning], Infos: bySeverity[doctor.Info],
 		Accepted: len(rep.Accepted), Ran: rep.Ran, Skipped: rep.Skipped, Sources: rep.Sources, Missed: rep.Missed,
 	})
 }

@@ -26,7 +26,9 @@ const (
 	labelWidth = 15
 )
 
-// printReport writes a report to stdout.
+// printReport writes a report to stdout: its findings by severity, then the lists below, and a summary. The baseline is
+// the file of findings that the user has accepted. A report's Standing are Kafka partitions that make no progress but
+// may be healthy, and its Blind are the things that could not be checked.
 func (d *doctorRun) printReport(rep doctor.Report) error {
 	if d.JSON() {
 		return d.emitReport(rep)
@@ -113,21 +115,21 @@ func listOfNonEmpty(text string) []string {
 // writeLabelled writes texts below each other, behind one label.
 func (d *doctorRun) writeLabelled(b *strings.Builder, label string, texts []string) {
 	for i, text := range texts {
-		head := ""
+		shownLabel := ""
 		if i == 0 {
-			head = label
+			shownLabel = label
 		}
-		d.writeIndented(b, render.Pad("  "+head, labelWidth), text)
+		d.writeIndented(b, render.Pad("  "+shownLabel, labelWidth), text)
 	}
 }
 
-// writeIndented writes text after head, and indents its following lines by the width of head.
-func (d *doctorRun) writeIndented(b *strings.Builder, head, text string) {
+// writeIndented writes text after prefix, and indents its following lines by the width of prefix.
+func (d *doctorRun) writeIndented(b *strings.Builder, prefix, text string) {
 	width := doctorWidth
 	if d.StdoutTerminal && d.Width > 0 {
 		width = min(d.Width, doctorWidth)
 	}
-	b.WriteString(render.Indented(head, text, width))
+	b.WriteString(render.Indented(prefix, text, width))
 }
 
 // colourBySeverity colours text if stdout is a terminal and NO_COLOR is not set.
@@ -165,15 +167,15 @@ func doctorSummary(rep doctor.Report) string {
 	if len(rep.Findings)+len(rep.Accepted)+len(rep.Standing) == 0 {
 		return scope.Empty(coverage.Findings)
 	}
-	n := countBySeverity(rep)
+	bySeverity := countBySeverity(rep)
 	found := "nothing found"
 	if len(rep.Standing) > 0 { // a Kafka partition makes no progress, but a long batch or transaction may explain that
 		found = "too early to tell"
 	}
 	if len(rep.Findings) > 0 {
-		parts := []string{textfmt.Count(n[doctor.Error], "error"), textfmt.Count(n[doctor.Warning], "warning")}
-		if n[doctor.Info] > 0 {
-			parts = append(parts, textfmt.Count(n[doctor.Info], "remark"))
+		parts := []string{textfmt.Count(bySeverity[doctor.Error], "error"), textfmt.Count(bySeverity[doctor.Warning], "warning")}
+		if bySeverity[doctor.Info] > 0 {
+			parts = append(parts, textfmt.Count(bySeverity[doctor.Info], "remark"))
 		}
 		found = strings.Join(parts, ", ")
 	}

@@ -48,6 +48,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive("password-file", "password-env")
 }
 
+// config checks the flags, and returns the sources that they and the environment name.
 func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	c := app.GatherConfig{
 		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, OldestAges: true, Discover: true, Open: r.Open, OpenStore: r.OpenStore,
@@ -61,11 +62,11 @@ func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	}
 	// BrokerConfig and store.Config fail if there is no URL. That is no mistake here, because each source is optional.
 	c.Broker, _ = r.BrokerConfig(f.shared)
-	c.Broker.Namespace = r.Namespace
+	c.Broker.Namespace = r.Namespace // set these two even if BrokerConfig has failed
 	c.Broker.SharedParked = f.shared
 	c.Broker.MustExist = true // do not create an embedded broker in a mistyped folder
 	c.Store, _ = f.store.Config(r)
-	c.StoreOptional = f.store.Guessed(r)
+	c.StoreOptional = f.store.Guessed(r) // DATABASE_URL may be meant for another program
 	var err error
 	if c.Management, c.VHost, err = f.management.Address(r, c.Broker.URL); err != nil {
 		return c, err
@@ -83,7 +84,7 @@ func (f *sourceFlags) service(r *cmdutil.Runtime) (app.ServiceConfig, error) {
 	}
 	var err error
 	const forRequests = false
-	if s.Rungs, err = cmdutil.ParseBackoff(f.backoff, forRequests); err != nil {
+	if s.Rungs, err = cmdutil.ParseBackoff(f.backoff, forRequests); err != nil { // Rungs are the delays between attempts
 		return s, err
 	}
 	switch {

@@ -25,15 +25,16 @@ const maxConcurrentTargets = 8
 //   - a web console, which --store names or to which the user has logged in
 //   - RabbitMQ on this machine
 func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error) {
-	base := d.gather
+	base := d.sourceConfig
 	consoleURL := ""
-	if consoleapi.IsURL(base.Store.URL) {
+	if consoleapi.IsURL(base.Store.URL) { // --store names a web console, and not a database
 		consoleURL = base.Store.URL
 		base.Store = app.StoreConfig{}
 	}
 	if d.targets, err = f.sources.targets(ctx, d.Runtime, base); err != nil {
 		return cmdutil.Usagef("the file in HOLDFAST_CONFIG cannot be read: %w", err)
 	}
+	// Drop the targets that name nothing to examine. One with a mistake stays, so that examine reports it.
 	d.targets = slices.DeleteFunc(d.targets, func(t app.GatherTarget) bool { return t.Err == nil && !t.HasSources() })
 	if len(d.targets) > 0 {
 		return nil
@@ -68,7 +69,7 @@ func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.
 	}
 	if f.management.AllVHosts {
 		for i := range all {
-			all[i].VHost = ""
+			all[i].VHost = "" // means all
 		}
 	}
 	if base.Store.URL != "" && !base.Store.IsMySQL() {
@@ -83,7 +84,7 @@ func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.
 		return all, nil
 	}
 	all[0].Store = fileStore
-	all[0].StoreOptional = false
+	all[0].StoreOptional = false // that is for a database which is only guessed from DATABASE_URL
 	return all, nil
 }
 
@@ -135,10 +136,10 @@ func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Re
 		rep.Findings[i].Subject = prefix + rep.Findings[i].Subject
 		rep.Findings[i].Remedy = withBrokerHint(t.Name, rep.Findings[i].Remedy)
 	}
-	for i := range rep.Blind {
+	for i := range rep.Blind { // what could not be checked
 		rep.Blind[i] = prefix + rep.Blind[i]
 	}
-	for i := range rep.Standing {
+	for i := range rep.Standing { // Kafka partitions that make no progress, but may be healthy
 		rep.Standing[i] = prefix + rep.Standing[i]
 	}
 	return rep, nil

@@ -192,19 +192,19 @@ func TestDoctor_picks_checks(t *testing.T) {
 
 func TestDoctor_never_overwrites_a_baseline(t *testing.T) {
 	d, _ := newTestRun(t, cmdutil.Env{})
-	f := baselineFlags{write: filepath.Join(t.TempDir(), "b.json")}
+	f := baselineFlags{writeTo: filepath.Join(t.TempDir(), "b.json")}
 	rep := doctorReport(doctorFinding("HF901", doctor.Warning, "queue"))
 	if err := f.save(d.Runtime, rep); err != nil {
 		t.Fatal(err)
 	}
-	before, _ := os.ReadFile(f.write)
+	before, _ := os.ReadFile(f.writeTo)
 	if err := f.save(d.Runtime, doctorReport()); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
 		t.Errorf("a second time: %v", err)
 	}
-	if after, _ := os.ReadFile(f.write); !bytes.Equal(before, after) || len(before) == 0 {
+	if after, _ := os.ReadFile(f.writeTo); !bytes.Equal(before, after) || len(before) == 0 {
 		t.Errorf("the file was %s and is %s", before, after)
 	}
-	if _, err := (&baselineFlags{file: f.write}).load(); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
+	if _, err := (&baselineFlags{readFrom: f.writeTo}).load(); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
 		t.Errorf("one without reasons: %v", err)
 	}
 }

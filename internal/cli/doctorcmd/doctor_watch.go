@@ -34,10 +34,10 @@ func (d *doctorRun) watch(ctx context.Context, every time.Duration) error {
 // doctorWatcher holds the state of --watch between polls.
 type doctorWatcher struct {
 	*doctorRun
-	findings  map[subjectKey]doctor.Finding // nil before the first successful poll
-	last      doctor.Report                 // of the last successful poll
-	unchecked string                        // what could not be checked, as last reported
-	err       error                         // why the last poll failed
+	findings          map[subjectKey]doctor.Finding // nil before the first successful poll
+	last              doctor.Report                 // of the last successful poll
+	reportedUnchecked string                        // what could not be checked, as last reported
+	err               error                         // why the last poll failed
 }
 
 // subjectKey identifies a finding across polls.
@@ -47,9 +47,9 @@ type subjectKey struct{ id, subject string }
 func (w *doctorWatcher) poll(ctx context.Context) error {
 	rep, err := w.runChecks(ctx)
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil: // an interrupted poll does not count; watch ends with the result of the one before
 		return nil
-	case cmdutil.CommandExitCode(err) == cmdutil.ExitUsage:
+	case cmdutil.CommandExitCode(err) == cmdutil.ExitUsage: // a mistake that no later poll would cure
 		return err
 	case err != nil:
 		w.reportUnchecked(err.Error())
@@ -60,7 +60,7 @@ func (w *doctorWatcher) poll(ctx context.Context) error {
 	w.last = rep
 	if w.findings == nil {
 		w.findings = bySubject(rep.Findings)
-		w.unchecked = strings.Join(rep.Blind, "\n")
+		w.reportedUnchecked = strings.Join(rep.Blind, "\n")
 		return w.printReport(rep)
 	}
 	w.reportUnchecked(strings.Join(rep.Blind, "\n"))
@@ -102,7 +102,8 @@ func bySubject(findings []doctor.Finding) map[subjectKey]doctor.Finding {
 func checkDidRun(rep doctor.Report, id string) bool {
 	for _, c := range rep.Checks {
 		if c.ID == id {
-			return rep.DidRun(c) && !slices.Contains(rep.Missed, c.Needs) // one of several brokers may be down
+			// c.Needs is the kind of source that c examines. c may have run on one such broker while another was down.
+			return rep.DidRun(c) && !slices.Contains(rep.Missed, c.Needs)
 		}
 	}
 	return false
@@ -126,10 +127,10 @@ func (w *doctorWatcher) reportFinding(change string, f doctor.Finding) error {
 
 // reportUnchecked warns once when sources cannot be checked, and says once when they are back.
 func (w *doctorWatcher) reportUnchecked(text string) {
-	if text == w.unchecked {
+	if text == w.reportedUnchecked {
 		return
 	}
-	w.unchecked = text
+	w.reportedUnchecked = text
 	if text == "" {
 		w.Notef("%s everything can be looked at again", render.Timestamp(w.Now()))
 		return

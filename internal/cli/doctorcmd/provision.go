@@ -18,9 +18,9 @@ import (
 const defaultReceiptQueue = "main"
 
 type provisionFlags struct {
-	roles    []string // each ROLE or ROLE=WHO
-	from     []string // further dead-letter queues
-	receipts string   // the name of the receipt queue; empty if none is needed
+	roles        []string // each ROLE or ROLE=WHO
+	from         []string // further dead-letter queues
+	receiptQueue string   // the name of the receipt queue; empty if none is needed
 }
 
 // NewProvision returns the command holdfast provision.
@@ -51,8 +51,8 @@ func NewProvision(r *cmdutil.Runtime) *cobra.Command {
 				if r.JSON() {
 					return r.EmitJSON(script)
 				}
-				if f.receipts != "" {
-					defer r.Notef("add this line to the file of serve:   receipt_queue: %s", f.receipts)
+				if f.receiptQueue != "" { // deferred, so that the note follows the script
+					defer r.Notef("add this line to the file of serve:   receipt_queue: %s", f.receiptQueue)
 				}
 				_, err = fmt.Fprint(r.Stdout, script.Text)
 				return err
@@ -62,12 +62,12 @@ func NewProvision(r *cmdutil.Runtime) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.roles, "role", nil, "a `ROLE`: consumer, operator or store; ROLE=WHO also grants it to that IAM role, member or user (repeatable); default consumer and operator")
 	flags.StringArrayVar(&f.from, "from", nil, "a further dead-letter `QUEUE` that operators and stores read (repeatable)")
-	flags.StringVar(&f.receipts, "receipt-queue", "", "the `NAME` under receipt_queue in the file of serve; default "+defaultReceiptQueue+" with the role store")
+	flags.StringVar(&f.receiptQueue, "receipt-queue", "", "the `NAME` under receipt_queue in the file of serve; default "+defaultReceiptQueue+" with the role store")
 	return cmd
 }
 
-// needs returns an entry for each pair of a role and a queue. If the role store is among them, it also sets f.receipts
-// to its default.
+// needs returns an entry for each pair of a role and a queue. If the role store is among them, it also gives an
+// empty f.receiptQueue its default.
 func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) {
 	if len(queues)+len(f.from) == 0 || slices.Contains(queues, "") {
 		return nil, cmdutil.Usagef("provision needs the name of a queue, or --from")
@@ -82,14 +82,14 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 		roles = f.roles
 	}
 	if slices.ContainsFunc(roles, func(role string) bool { return strings.HasPrefix(role, string(broker.RoleStore)) }) {
-		f.receipts = cmp.Or(f.receipts, defaultReceiptQueue)
+		f.receiptQueue = cmp.Or(f.receiptQueue, defaultReceiptQueue)
 	}
-	if err := broker.CheckBox(cmp.Or(f.receipts, defaultReceiptQueue)); err != nil { // validates the receipt queue's name
+	if err := broker.CheckBox(cmp.Or(f.receiptQueue, defaultReceiptQueue)); err != nil { // validates the name
 		return nil, cmdutil.AsUsage(err)
 	}
 	for _, text := range roles {
 		role, who, _ := strings.Cut(text, "=")
-		n := broker.Needs{Role: broker.Role(role), Principal: who, Receipts: f.receipts}
+		n := broker.Needs{Role: broker.Role(role), Principal: who, Receipts: f.receiptQueue}
 		switch {
 		case n.Role == broker.RoleOperator, n.Role == broker.RoleStore:
 			n.DeadLetters = f.from

@@ -167,7 +167,7 @@ func showChanges(r *cmdutil.Runtime, changes []topology.Change) error {
 			continue
 		}
 		line := fmt.Sprintf("%s %s %s", c.What, c.Kind, c.Name)
-		if c.What == topology.Changed {
+		if c.What == topology.Changed { // RabbitMQ refuses a declaration that differs, with 406 PRECONDITION_FAILED
 			line += " (406 at the next declaration, unless it is deleted first)"
 		}
 		fmt.Fprintln(r.Stdout, render.Printable(line))

@@ -149,7 +149,7 @@ func newLayout(p *cmdutil.Printer, blocks []Block) layout {
 	n := min(len(blocks), render.MaxGroups)
 	l := layout{shown: blocks[:n], others: blocks[n:], width: p.TextWidth(), countWidth: minCountWidth}
 	for _, b := range blocks {
-		l.countWidth = max(l.countWidth, len(CountText(b.Count, b.AtLeast))+1)
+		l.countWidth = max(l.countWidth, len(CountText(b.Count, b.AtLeast))+1) // a space precedes even the longest count
 	}
 	return l
 }
@@ -165,13 +165,13 @@ func (l layout) indented(text string) string {
 func (l layout) firstLine(b Block) string {
 	id := render.Printable(b.ID)
 	title := render.Printable(fingerprint.ShortTitle(b.Headline))
-	padding := errorWidth
+	titleWidth := errorWidth
 	if l.width > 0 {
-		room := max(l.width-len(l.indent())-gapWidth-uniseg.StringWidth(id), minErrorWidth)
-		title = render.Truncate(title, room)
-		padding = min(padding, room)
+		roomForTitle := max(l.width-len(l.indent())-gapWidth-uniseg.StringWidth(id), minErrorWidth)
+		title = render.Truncate(title, roomForTitle)
+		titleWidth = min(titleWidth, roomForTitle)
 	}
-	line := fmt.Sprintf("%*s  %s  %s", l.countWidth, CountText(b.Count, b.AtLeast), render.Pad(title, padding), id)
+	line := fmt.Sprintf("%*s  %s  %s", l.countWidth, CountText(b.Count, b.AtLeast), render.Pad(title, titleWidth), id)
 	return strings.TrimRight(line, " ")
 }
 

@@ -21,8 +21,8 @@ type Collector struct {
 
 // sample is what the collector keeps of a group's messages, in order to print the group.
 type sample struct {
-	errorLine string       // of the first message, masked
-	hidden    redact.Words // the secrets that one of the errors quotes, which the title must not show
+	errorLine     string       // of the first message, masked
+	quotedSecrets redact.Words // the secrets that one of the errors quotes, which the title must not show
 }
 
 // NewCollector returns a collector that masks secrets with the [cmdutil.Hiding] of r. It uses the rules that r has at
@@ -43,8 +43,8 @@ func (c *Collector) Add(m *broker.Stored) {
 		c.samples[id] = s
 	}
 	// A group's title has only the words that all its errors share. So the secrets of one error are enough to mask it.
-	if len(s.hidden) == 0 {
-		s.hidden = hiding.Quoted(m, failure)
+	if len(s.quotedSecrets) == 0 {
+		s.quotedSecrets = hiding.Quoted(m, failure)
 	}
 }
 
@@ -55,8 +55,8 @@ func (c *Collector) Sorted() []*triage.Group {
 		g = new(*g) // mask a copy, because the next call needs the original titles to join groups
 		groups[i] = g
 		for _, id := range Members(g) {
-			g.Title = c.samples[id].hidden.Mask(g.Title)
-			g.Headline = c.samples[id].hidden.Mask(g.Headline)
+			g.Title = c.samples[id].quotedSecrets.Mask(g.Title)
+			g.Headline = c.samples[id].quotedSecrets.Mask(g.Headline)
 		}
 	}
 	return groups

@@ -8,7 +8,7 @@ import (
 )
 
 // Leads finds a clue for each group whose messages have no error text, such as dead letters from a plain reject. That
-// clue, the "lead", is a field value that most of the messages share. The key is the id of a group.
+// clue, the "lead", is a field value that most of the messages share. The map's key is the id of a group.
 //
 // It is separate from [Collector], because it decodes bodies, which JSON output and previews do not need.
 type Leads map[string]*groupLead

@@ -49,8 +49,8 @@ func atMostOneURL(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-func logIn(ctx context.Context, r *cmdutil.Runtime, raw string) error {
-	consoleURL, err := consoleapi.ParseURL(raw)
+func logIn(ctx context.Context, r *cmdutil.Runtime, rawURL string) error {
+	consoleURL, err := consoleapi.ParseURL(rawURL)
 	if err != nil {
 		return err
 	}
@@ -112,6 +112,7 @@ func showLogin(ctx context.Context, r *cmdutil.Runtime) error {
 
 // configuredConsole returns the console that commands use with this environment and directory, or "" if they use none.
 func configuredConsole(r *cmdutil.Runtime) string {
+	// Empty flags give the store of a command that has no --store.
 	store, _ := new(storesession.Flags).Resolve(r)  // a command that needs the store will report the error
 	consoleURL, _ := consoleapi.ParseURL(store.URL) // empty if the store is a database
 	return consoleURL
@@ -168,8 +169,8 @@ func readSecret(ctx context.Context, r *cmdutil.Runtime, question string) (strin
 	}
 }
 
-// login says who the user is on a console.
-type login struct {
+// identity says who the user is on a console. It is also the result in --output json.
+type identity struct {
 	Type      string    `json:"type"`
 	URL       string    `json:"url"`
 	Name      string    `json:"name"`
@@ -178,28 +179,28 @@ type login struct {
 }
 
 // identify asks the console for the name and roles of the client's user, and for when the token expires.
-func identify(ctx context.Context, c *consoleapi.Client) (login, error) {
+func identify(ctx context.Context, c *consoleapi.Client) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	token, err := currentToken(ctx, c)
 	if err != nil {
-		return login{}, err
+		return identity{}, err
 	}
-	var page struct {
+	var answer struct {
 		You struct {
 			Name        string
 			Permissions []permission
 		}
 	}
-	err = c.Get(ctx, "permissions", nil, &page)
-	if err == nil && page.You.Name == "" {
+	err = c.Get(ctx, "permissions", nil, &answer)
+	if err == nil && answer.You.Name == "" {
 		err = cmdutil.Usagef("%s is not a Holdfast console", c.URL)
 	}
-	l := login{Type: "login", URL: c.URL, Name: page.You.Name, Roles: []string{}, ExpiresAt: token.ExpiresAt}
-	for _, p := range page.You.Permissions {
-		l.Roles = append(l.Roles, p.String())
+	who := identity{Type: "login", URL: c.URL, Name: answer.You.Name, Roles: []string{}, ExpiresAt: token.ExpiresAt}
+	for _, p := range answer.You.Permissions {
+		who.Roles = append(who.Roles, p.String())
 	}
-	return l, err
+	return who, err
 }
 
 type permission struct {
@@ -212,15 +213,15 @@ func (p permission) String() string {
 	return p.Role + render.UnlessZero(" of team ", p.Team) + render.UnlessZero(" for ", strings.Join(p.Queues, ", "))
 }
 
-func (l login) print(r *cmdutil.Runtime) error {
-	if len(l.Roles) == 0 {
-		r.Warnf("you have no role yet: see %s/permissions", l.URL)
+func (who identity) print(r *cmdutil.Runtime) error {
+	if len(who.Roles) == 0 {
+		r.Warnf("you have no role yet: see %s/permissions", who.URL)
 	}
-	text := fmt.Sprintf("You are %s on %s%s.", l.Name, l.URL, render.UnlessZero(": ", strings.Join(l.Roles, "; ")))
-	if !l.ExpiresAt.IsZero() {
-		text += " Your token expires at " + render.Timestamp(l.ExpiresAt) + "."
+	text := fmt.Sprintf("You are %s on %s%s.", who.Name, who.URL, render.UnlessZero(": ", strings.Join(who.Roles, "; ")))
+	if !who.ExpiresAt.IsZero() {
+		text += " Your token expires at " + render.Timestamp(who.ExpiresAt) + "."
 	}
-	return printResult(r, l, text)
+	return printResult(r, who, text)
 }
 
 // printResult prints jsonResult with --output json, and text otherwise.

@@ -74,7 +74,7 @@ func revoke(ctx context.Context, consoleURL, secret string) error {
 	if consoleapi.IsSignedOut(err) {
 		return nil
 	}
-	if err != nil || token.ID == "" {
+	if err != nil || token.ID == "" { // without an id, it is no personal token
 		return err
 	}
 	return c.Post(ctx, "tokens/revoke", url.Values{"id": {token.ID}, "why": {"holdfast logout"}}, nil)
@@ -88,12 +88,12 @@ type personalToken struct {
 
 // currentToken returns the console's record of the client's token. The result is zero unless that is a personal token.
 func currentToken(ctx context.Context, c *consoleapi.Client) (personalToken, error) {
-	var page struct{ Tokens []personalToken }
-	err := c.Get(ctx, "tokens", nil, &page)
+	var answer struct{ Tokens []personalToken }
+	err := c.Get(ctx, "tokens", nil, &answer)
 	if errors.Is(err, failures.ErrNotFound) {
 		err = consoleapi.TooOld(c.URL)
 	}
-	for _, t := range page.Tokens {
+	for _, t := range answer.Tokens {
 		if t.Current {
 			return t, err
 		}

@@ -16,8 +16,8 @@ import (
 type Details struct {
 	W io.Writer
 
-	traces     map[string]string // for each text of several lines that was written, the name of its field
-	hasOpening bool              // [Details.Opening] was called, so later fields must not repeat it
+	fieldOfTrace map[string]string // for each text of several lines that was written, the name of its field
+	hasOpening   bool              // [Details.Opening] was called, so later fields must not repeat it
 }
 
 // Field writes one escaped line, unless value is empty.
@@ -42,7 +42,7 @@ func (d *Details) Lines(name, text string) {
 	if text == "" {
 		return
 	}
-	text = d.unlessRepeated(name, text)
+	text = d.recordOrReferBack(name, text)
 	first, rest, hasMoreLines := strings.Cut(foldLongTrace(text), "\n")
 	d.Field(name, strings.TrimRight(first, "\r"))
 	if hasMoreLines {
@@ -51,21 +51,21 @@ func (d *Details) Lines(name, text string) {
 	}
 }
 
-// unlessRepeated returns text, or a reference to the earlier field if the same text of several lines was written
-// before. A stack trace would otherwise appear twice: as the error, and among the headers. It records the texts that it
-// returns.
-func (d *Details) unlessRepeated(name, text string) string {
+// recordOrReferBack returns a reference to the earlier field if the same text of several lines was written before.
+// Otherwise it returns text, and records it under name. A stack trace would otherwise appear twice: as the error, and
+// among the headers.
+func (d *Details) recordOrReferBack(name, text string) string {
 	trace := strings.TrimSpace(text)
 	if !strings.Contains(trace, "\n") {
 		return text
 	}
-	if earlier, written := d.traces[trace]; written {
+	if earlier, written := d.fieldOfTrace[trace]; written {
 		return "(see " + earlier + " above)"
 	}
-	if d.traces == nil {
-		d.traces = map[string]string{}
+	if d.fieldOfTrace == nil {
+		d.fieldOfTrace = map[string]string{}
 	}
-	d.traces[trace] = name
+	d.fieldOfTrace[trace] = name
 	return text
 }
 
@@ -78,7 +78,7 @@ func (d *Details) Time(name string, t, now time.Time) {
 
 // Failure writes why, when and where a message failed, and its properties. e describes that message.
 func (d *Details) Failure(e triage.Entry, now time.Time) {
-	label := libraryLabel(e)
+	label := libraryLabel(e) // it depends on e.Error, which withoutOpening clears
 	if d.hasOpening {
 		e = withoutOpening(e)
 	}
@@ -87,7 +87,7 @@ func (d *Details) Failure(e triage.Entry, now time.Time) {
 	d.Field("task", e.Task)
 	switch {
 	case e.Attempt == 0: // the attempts are unknown, or the opening has them
-	case e.Library != "" || e.ID == "": // it has not failed in Holdfast's consumer, which counts more
+	case e.Library != "" || e.ID == "": // it has not failed in Holdfast's consumer, which also counts holds and crashes
 		d.Field("counts", fmt.Sprintf("attempt %d", e.Attempt))
 	default: // a hold (or lap) is one wait in the hold queue, during an outage
 		d.Field("counts", fmt.Sprintf("attempt %d, holds %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
@@ -127,7 +127,7 @@ func (d *Details) Failure(e triage.Entry, now time.Time) {
 
 // withoutOpening clears the fields of e that [Details.Opening] has written.
 func withoutOpening(e triage.Entry) triage.Entry {
-	if e.Lap+e.Crashes == 0 { // otherwise the line of counts still has something new to say
+	if e.Lap+e.Crashes == 0 { // otherwise the line of counts stays, for the holds (Lap) and crashes
 		e.Attempt = 0
 	}
 	if e.FirstError == e.Error {
@@ -174,19 +174,19 @@ func (d *Details) Headers(headers map[string]any) {
 	}
 	fmt.Fprintln(d.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		text := d.unlessRepeated(name, triage.Text(headers[name]))
+		text := d.recordOrReferBack(name, triage.Text(headers[name]))
 		fmt.Fprintf(d.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(text)))
 	}
 }
 
-// Body writes the size, type and content of the body, if show asks for it.
-func (d *Details) Body(e triage.Entry, show triage.Detail) {
-	if !show.Body {
+// Body writes the size, type and content of the body, if detail asks for it.
+func (d *Details) Body(e triage.Entry, detail triage.Detail) {
+	if !detail.Body {
 		return
 	}
-	about, body := describeBody(e)
+	summary, body := describeBody(e)
 	d.Field("not decoded", e.NotDecoded)
-	d.Field("body", about)
+	d.Field("body", summary)
 	fmt.Fprint(d.W, PrintableBody(body, "    "))
 }
 
@@ -202,7 +202,7 @@ func describeBody(e triage.Entry) (summary string, body []byte) {
 	if e.Envelope != "" {
 		about = append(about, "in an envelope of "+e.Envelope)
 	}
-	if e.DecodedFrom != "" {
+	if e.DecodedFrom != "" { // from here on, treat the decoded text as the body; e is a copy
 		about = append(about, "decoded from "+e.DecodedFrom)
 		e.Body = []byte(e.Decoded)
 		e.BodyText = e.Decoded

@@ -23,7 +23,7 @@ import (
 // Opening writes what follows the title of a message: what became of it, and its body. It adds the whole error, unless
 // title, which the caller has printed, is all of it. state begins the first line, as "parked" does in "parked 5m ago
 // after 3 attempts".
-func (d *Details) Opening(e triage.Entry, title, state string, show triage.Detail, now time.Time) {
+func (d *Details) Opening(e triage.Entry, title, state string, detail triage.Detail, now time.Time) {
 	d.hasOpening = true
 	if !e.FailedAt.IsZero() {
 		state += " " + Age(e.FailedAt, now) + " ago"
@@ -31,22 +31,22 @@ func (d *Details) Opening(e triage.Entry, title, state string, show triage.Detai
 	if e.Attempt > 0 {
 		state += " after " + textfmt.Count(e.Attempt, "attempt")
 	}
-	where := strings.TrimSpace(UnlessZero("release ", advice.KnownRelease(e.Release)) + UnlessZero(" on ", e.Host))
-	parts := slices.DeleteFunc([]string{state, where, UnlessZero("group ", e.Group)}, func(part string) bool { return part == "" })
+	releaseAndHost := strings.TrimSpace(UnlessZero("release ", advice.KnownRelease(e.Release)) + UnlessZero(" on ", e.Host))
+	parts := slices.DeleteFunc([]string{state, releaseAndHost, UnlessZero("group ", e.Group)}, func(part string) bool { return part == "" })
 	fmt.Fprintln(d.W, Printable(truncateLongValue(strings.Join(parts, "; "))))
-	about, body := describeBody(e)
-	if show.Body {
+	bodySummary, body := describeBody(e)
+	if detail.Body {
 		fmt.Fprint(d.W, "\n", PrintableBody(body, "  "))
 	}
 	if text := strings.TrimSpace(e.Error); text != "" && Printable(text) != title {
-		text = d.unlessRepeated("error", text)
+		text = d.recordOrReferBack("error", text)
 		fmt.Fprint(d.W, "\n", PrintableBody([]byte(truncateLongValue(foldLongTrace(text))), "  "))
 	}
 	fmt.Fprintln(d.W)
 	d.Field("id", e.ID)
-	if show.Body {
+	if detail.Body {
 		d.Field("not decoded", e.NotDecoded)
-		d.Field("body", about)
+		d.Field("body", bodySummary)
 	}
 }
 

@@ -46,22 +46,22 @@ func (t *Table) DropEmptyColumns() {
 	}
 }
 
-// Write prints the table at most width characters wide; 0 is no limit. heading styles the line of headers.
-func (t *Table) Write(w io.Writer, width int, heading func(string) string) error {
+// Write prints the table at most maxWidth characters wide; 0 is no limit. heading styles the line of headers.
+func (t *Table) Write(w io.Writer, maxWidth int, heading func(string) string) error {
 	widths := make([]int, len(t.Headers))
 	for _, row := range append([][]string{t.Headers}, t.Rows...) {
 		for i, cell := range row {
 			widths[i] = max(widths[i], uniseg.StringWidth(cell))
 		}
 	}
-	if width > 0 {
-		t.shrink(widths, width)
+	if maxWidth > 0 {
+		t.shrink(widths, maxWidth)
 	}
-	if _, err := fmt.Fprintln(w, heading(formatRow(t.Headers, widths, width))); err != nil {
+	if _, err := fmt.Fprintln(w, heading(formatRow(t.Headers, widths, maxWidth))); err != nil {
 		return err
 	}
 	for _, row := range t.Rows {
-		if _, err := fmt.Fprintln(w, formatRow(row, widths, width)); err != nil {
+		if _, err := fmt.Fprintln(w, formatRow(row, widths, maxWidth)); err != nil {
 			return err
 		}
 	}
@@ -88,7 +88,7 @@ func (t *Table) shrink(widths []int, maxWidth int) {
 	for _, w := range widths[:len(widths)-1] {
 		beforeLast += w
 	}
-	for excess := beforeLast + minLastWidth - maxWidth; excess > 0; excess-- {
+	for excess := beforeLast + minLastWidth - maxWidth; excess > 0; excess-- { // each round takes one character
 		widest := -1
 		for _, i := range t.Shrinkable {
 			if widths[i] > minShrunkWidth && (widest < 0 || widths[i] > widths[widest]) {

@@ -24,7 +24,7 @@ func Printable(s string) string {
 	for len(s) > 0 {
 		r, n := utf8.DecodeRuneInString(s)
 		switch {
-		case r == utf8.RuneError && n == 1:
+		case r == utf8.RuneError && n == 1: // a byte that is not UTF-8
 			fmt.Fprintf(&b, `\x%02x`, s[0])
 		case unicode.IsPrint(r):
 			b.WriteRune(r)
@@ -79,7 +79,7 @@ func Truncate(s string, width int) string {
 	var b strings.Builder
 	used := 0
 	for g := uniseg.NewGraphemes(s); g.Next(); {
-		if used+g.Width() > width-1 {
+		if used+g.Width() > width-1 { // keep one column for the ellipsis
 			break
 		}
 		used += g.Width()

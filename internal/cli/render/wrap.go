@@ -25,7 +25,7 @@ func Indented(head, text string, width int) string {
 	indent := uniseg.StringWidth(head)
 	for _, line := range wrapWords(Printable(text), width-indent) {
 		b.WriteString(strings.TrimRight(head+line, " ") + "\n")
-		head = strings.Repeat(" ", indent)
+		head = strings.Repeat(" ", indent) // for the following lines
 	}
 	return b.String()
 }

@@ -74,7 +74,8 @@ func rejectFlagAsValue(cmd *cobra.Command, args []string) error {
 		next, _, _ := strings.Cut(args[i], "=")
 		nextName, hasTwoDashes := strings.CutPrefix(next, "--")
 		isLongFlag := hasTwoDashes && cmd.Flags().Lookup(nextName) != nil
-		if isLongFlag || next == "-y" || next == "-o" {
+		isShortFlag := next == "-y" || next == "-o"
+		if isLongFlag || isShortFlag {
 			return fmt.Errorf("--%s has no value: if you mean %s as its value, join the two with =", name, next)
 		}
 	}

@@ -43,7 +43,8 @@ var plainFlagName = regexp.MustCompile(`^[a-z_-]+$`)
 func redactFlagError(cmd *cobra.Command, err error) error {
 	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)
 	_, malformed := errors.AsType[*pflag.InvalidSyntaxError](err)
-	mayQuoteSecret := isUnknown && (unknown.GetSpecifiedShortnames() != "" || !plainFlagName.MatchString(unknown.GetSpecifiedName()))
+	isPlainLongFlag := isUnknown && unknown.GetSpecifiedShortnames() == "" && plainFlagName.MatchString(unknown.GetSpecifiedName())
+	mayQuoteSecret := isUnknown && !isPlainLongFlag
 	switch {
 	case strings.Contains(err.Error(), "://"):
 		return fmt.Errorf("a flag has one dash instead of two, or does not take a URL: see %s --help", cmd.CommandPath())

@@ -65,7 +65,8 @@ func wrapRunWithHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 			if err := f.check(name); err != nil {
 				return cmdutil.Usagef("--%s or %s: %w", f.name, f.variable, err)
 			}
-			*f.list(&custom) = append(*f.list(&custom), name)
+			list := f.list(&custom)
+			*list = append(*list, name)
 		}
 	}
 	if run := cmd.RunE; run != nil {

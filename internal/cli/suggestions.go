@@ -65,7 +65,8 @@ func unknownCommand(parent *cobra.Command, operands, commandLine []string) error
 			otherArgs = without(otherArgs, operands[1])
 		}
 	}
-	if similar := parent.SuggestionsFor(word); len(meant) == 0 && len(similar) > 0 && word != "" {
+	similar := parent.SuggestionsFor(word) // by spelling; an empty word is a prefix of all commands
+	if len(meant) == 0 && len(similar) > 0 && word != "" {
 		path := parent.CommandPath() + " "
 		text += "\ndid you mean " + path + strings.Join(similar, " or "+path) + "?"
 	}
@@ -149,8 +150,9 @@ func flagNamed(cmd *cobra.Command, word string) *pflag.Flag {
 // quoteValue quotes one word for a shell, or returns a placeholder if the word may hold a secret. flag is the flag
 // whose value this is, and nil for any other word.
 func quoteValue(flag *pflag.Flag, value string) string {
+	flagTakesURL := flag != nil && strings.Contains(flag.Usage, "`URL`") // pflag's name for the value is in backquotes
 	switch {
-	case strings.Contains(value, "://"), flag != nil && strings.Contains(flag.Usage, "`URL`"):
+	case strings.Contains(value, "://"), flagTakesURL:
 		return "URL"
 	case !plainValue.MatchString(value):
 		return "VALUE"

@@ -47,7 +47,10 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 	var steps []nextStep
 	if len(groups) > 0 {
 		// Advise on the largest group that can be replayed, or else on the largest.
-		g := groups[max(slices.IndexFunc(groups, listedGroup.isReplayable), 0)]
+		g := groups[0]
+		if i := slices.IndexFunc(groups, listedGroup.isReplayable); i >= 0 {
+			g = groups[i]
+		}
 		steps = append(steps, suggestion("see one", a.showCommand(g.first)))
 		if !a.req.hasFilterOtherThanGroup() { // A suggested replay would lack that filter, and take too much.
 			// This may withdraw --allow-side-effects, from the replay and the later steps. It changes only a's copy.
@@ -98,7 +101,8 @@ func (a advisor) showCommand(e triage.Entry) string {
 		}
 		return a.commands.withAllFlags("show", source, id)
 	}
-	if !a.req.namesFailureQueue && !queuesession.IsPosition(id) && a.showSearches(source, e.Queue) {
+	needsFrom := a.req.namesFailureQueue || queuesession.IsPosition(id) // A position, such as #1, is within one queue.
+	if !needsFrom && a.showSearches(source, e.Queue) {
 		return a.commands.withAllFlags("show", source, id)
 	}
 	return a.commands.withAllFlags("show --from "+textfmt.ShellWord(e.Queue), source, id)

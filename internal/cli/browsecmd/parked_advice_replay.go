@@ -28,6 +28,9 @@ const (
 	// onceFixed introduces the usual replay, which the user should run once the cause of the failures is fixed.
 	onceFixed = "once fixed"
 
+	// queuePlaceholder is the value of --to-queue where the user must fill in the name.
+	queuePlaceholder = "QUEUE"
+
 	// whyFlag supplies the reason for the audit log, which a replay from the failure store (Holdfast's database) needs.
 	// On a terminal the replay asks for it instead.
 	whyFlag = "--why REASON"
@@ -71,7 +74,9 @@ func (a replayAdvisor) advise(ctx context.Context, g listedGroup, all []listedGr
 	if slices.ContainsFunc(all, func(other listedGroup) bool { return other.secretCount > 0 }) {
 		steps = append(steps, remark(secretsRemark))
 	}
-	if g.malformedCount == g.Count && g.secretCount < g.Count {
+	allMalformed := g.malformedCount == g.Count
+	allSecret := g.secretCount >= g.Count
+	if allMalformed && !allSecret {
 		forMalformed := advice.ForMalformed()
 		steps = append(steps, remark(forMalformed.Do+". "+forMalformed.Because))
 	}
@@ -232,7 +237,7 @@ func (a replayAdvisor) forAmbiguous(g listedGroup, args replayArgs) []nextStep {
 	withSources.sources = sortedKeys(g.Queues) // The sources that the messages name.
 	switch {
 	case g.mayNameDelayQueue:
-		args.toQueue = "QUEUE"
+		args.toQueue = queuePlaceholder
 		return append(a.suggest("if a service consumes "+topSources(g.Queues), withSources), a.suggest("if it is a delay queue", args)...)
 	case g.hasCopies() && g.hasUnprovenSource:
 		return a.suggest("if they failed in "+topSources(g.Queues)+", as their headers say", withSources)
@@ -248,7 +253,7 @@ func (a replayAdvisor) forUnrecorded(g listedGroup, args replayArgs) []nextStep 
 		remark("messages with no record of a failure may be live work: replay and discard take them only from a queue that you name with --from"),
 		remark("replay sends them to the queue that you give with --to-queue"),
 	}
-	args.toQueue = "QUEUE"
+	args.toQueue = queuePlaceholder
 	args.dryRun = true
 	for _, queue := range sortedKeys(g.foundIn) {
 		args.from = queue

@@ -130,7 +130,8 @@ func otherNamespaceNotes(ctx context.Context, session *queuesession.Session, req
 	isEmpty := !scan.hasFoundAny()
 	var sources []string
 	for _, listing := range req.listings {
-		if listing.Source != "" && (isEmpty || len(listing.Kept()) == 0) {
+		hasNoFailureQueue := len(listing.Kept()) == 0
+		if listing.Source != "" && (isEmpty || hasNoFailureQueue) {
 			sources = append(sources, listing.Source)
 		}
 	}
@@ -169,7 +170,8 @@ func findRemovalWarnings(ctx context.Context, session *queuesession.Session, bro
 		if strings.HasPrefix(q.Queue, r.Namespace+".retry.") { // Its messages expire back into their work queue.
 			continue
 		}
-		if described := session.Queues.Describe(q.Queue); described.Forwards || q.Found.Forwards {
+		described := session.Queues.Describe(q.Queue)
+		if expiresIntoOtherQueue := described.Forwards || q.Found.Forwards; expiresIntoOtherQueue {
 			if when := cmp.Or(q.Found.Removals, described.Removals); when != "" {
 				warnings.Warnf("RabbitMQ sends the messages of %s on to its dead-letter exchange %s", q.Queue, when)
 			}

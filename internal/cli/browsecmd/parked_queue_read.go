@@ -101,7 +101,8 @@ func (q *queueRead) correctEstimate(limit int) {
 
 // beyondLimit is how many messages of the depth the scan has not reached. It is negative if the scan has found more.
 func (q *queueRead) beyondLimit() int {
-	return q.depth.Messages - q.outcome.Total - q.outcome.MoreParts
+	reached := q.outcome.Total + q.outcome.MoreParts // The depth counts each part of a large message that was split.
+	return q.depth.Messages - reached
 }
 
 // unread counts the messages that are skipped, or beyond --limit.

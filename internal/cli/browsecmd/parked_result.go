@@ -100,8 +100,9 @@ func (s *scanResult) depthOf(queue string) broker.Depth {
 
 // failed counts the selected messages that have failed, in all queues.
 func (s *scanResult) failed(selection triage.Selection) queues.FailedCount {
-	// The first place is empty. It only says whether errors or gaps may make the count too low.
-	places := []contents.Place{{IsIncomplete: len(s.errs) > 0 || len(s.unreportedGaps) > 0 || s.coverage.Incomplete}}
+	// contents.Failed adds up "places", each with the counts of one queue. An empty one passes on mayBeTooLow.
+	mayBeTooLow := len(s.errs) > 0 || len(s.unreportedGaps) > 0 || s.coverage.Incomplete
+	places := []contents.Place{{IsIncomplete: mayBeTooLow}}
 	for _, read := range s.reads {
 		places = append(places, read.matches(selection))
 	}

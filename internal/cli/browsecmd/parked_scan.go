@@ -136,8 +136,9 @@ func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 	isStored := s.session.Broker.StoredPlace(read.Queue) != nil
 	needsRecord := read.mayBeWorkQueue && !isStored
 	options := triage.ListOptions{
-		Select: s.req.selection, Look: s.req.limit, Window: triage.WindowOf(read.depth),
-		Ambiguous: true, // List all messages that have a selected id, and not just the first.
+		Select: s.req.selection, Window: triage.WindowOf(read.depth),
+		Look:      s.req.limit, // How many messages to examine, whether or not they match.
+		Ambiguous: true,        // List all messages that have a selected id, and not just the first.
 	}
 	read.outcome, err = triage.List(ctx, s.session.Broker, read.Place, options, func(m *broker.Stored) error {
 		if needsRecord && queuesession.LacksFailureRecord(m) {
@@ -173,7 +174,8 @@ func isPostponed(q queuesession.ListedQueue, m *broker.Stored) bool {
 // their missing messages only count as skipped.
 func (s scanner) recordOtherReaders(read *queueRead) {
 	taken := queuesession.TakenByOthers(read.outcome)
-	expectsNoReader := read.Found.Role == "" || read.Found.Role == queues.RoleParked
+	isFromTypedName := read.Found.Role == "" // Only a search gives a queue its role.
+	expectsNoReader := isFromTypedName || read.Found.Role == queues.RoleParked
 	switch {
 	case expectsNoReader && read.whySkipped == "":
 		s.session.Coverage.RecordOtherReaders(read.Queue, read.depth.Consumers+taken).Print(s.session.Runtime)

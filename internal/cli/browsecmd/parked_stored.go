@@ -104,8 +104,10 @@ func (l storeListing) blocks(ctx context.Context, list searchcmd.FailedGroups) (
 // sensitive_keys, because a replay refuses secret messages.
 func (l storeListing) advise(ctx context.Context, list searchcmd.FailedGroups) (steps []nextStep, err error) {
 	isSecret := func(g unstored.Group) bool { return searchcmd.IsSecretGroup(l.store, &g.Group) }
-	firstNotSecret := slices.IndexFunc(list.Groups, func(g unstored.Group) bool { return !isSecret(g) })
-	g := list.Groups[max(firstNotSecret, 0)]
+	g := list.Groups[0] // In case all are secret.
+	if i := slices.IndexFunc(list.Groups, func(g unstored.Group) bool { return !isSecret(g) }); i >= 0 {
+		g = list.Groups[i]
+	}
 	ofGroup := l.filter.And("group", g.ID)
 	if !g.IsOnlyHeld() { // Held messages wait out an outage on the broker, so the store cannot show one.
 		found, err := l.store.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})

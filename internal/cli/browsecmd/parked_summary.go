@@ -87,7 +87,10 @@ func countMessages(groups []listedGroup) (n int64) {
 	for _, g := range groups {
 		n += int64(g.Count)
 	}
-	return cmp.Or(n, queuesession.Uncounted)
+	if n == 0 {
+		return queuesession.Uncounted
+	}
+	return n
 }
 
 // scanHeadline counts what the scan has found.

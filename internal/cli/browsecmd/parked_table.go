@@ -117,10 +117,14 @@ func (c idChooser) of(e triage.Entry) (id string, canShorten bool) {
 		return e.LibraryID, false
 	case e.ID == "" && e.MessageID == "":
 		return fmt.Sprintf("#%d", e.Position), false
-	case e.ID == "", isUnique && e.Library == "" && isUsableAsID(e.MessageID):
+	case e.ID == "":
+		return e.MessageID, false
+	case e.Library != "": // Another library has dead-lettered it, so the id is not Holdfast's own.
+		return e.ID, false
+	case isUnique && isUsableAsID(e.MessageID):
 		return e.MessageID, false
 	}
-	return e.ID, e.Library == ""
+	return e.ID, true
 }
 
 // maxShownMessageID keeps a producer's message id from filling a line.

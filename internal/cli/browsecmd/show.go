@@ -77,7 +77,8 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 	err = session.Reader.BrowseEach(ctx, source, func(queue queuesession.Browsable) (done bool, err error) {
 		hasSearched = true
 		showErr = showFromQueue(ctx, session, f, queue.Place, id)
-		return !cmdutil.IsAny(showErr, triage.ErrNotFound, failures.ErrNotFound), nil
+		tryNextQueue := cmdutil.IsAny(showErr, triage.ErrNotFound, failures.ErrNotFound)
+		return !tryNextQueue, nil
 	})
 	if err == nil && !hasSearched { // All queues are empty, but a store also keeps replayed messages.
 		return showFromQueue(ctx, session, f, session.Queues.PlaceOf(source), id)

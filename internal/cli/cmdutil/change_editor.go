@@ -58,7 +58,8 @@ func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 		return
 	}
 	_, isUsage := errors.AsType[*usageError](err)
-	if isOtherMistake := isUsage && !f.bodyRejected; err == nil || isOtherMistake {
+	isMistakeOutsideBody := isUsage && !f.bodyRejected
+	if err == nil || isMistakeOutsideBody {
 		_ = os.RemoveAll(filepath.Dir(f.draft))
 		return
 	}

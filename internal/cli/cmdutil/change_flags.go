@@ -120,7 +120,8 @@ func (f *ChangeFlags) checkBody(m *broker.Message, edit triage.Edit) error {
 		f.bodyRejected = true
 		return Usagef("the new body has %s in the place of a value, and the consumer would get that: use --set, or the editor", redact.Mask)
 	}
-	if err := content.Check(m, &edited); err != nil && f.bodyFile != os.DevNull {
+	wantsEmptyBody := f.bodyFile == os.DevNull // allowed even if the content type, such as JSON, has no empty form
+	if err := content.Check(m, &edited); err != nil && !wantsEmptyBody {
 		f.bodyRejected = true
 		return AsUsage(err)
 	}

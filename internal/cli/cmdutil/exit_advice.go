@@ -62,7 +62,8 @@ func ErrorAdvice(err error) string {
 		return "check that the broker is up, and the address in --broker, HOLDFAST_BROKER or AMQP_URL"
 	case errors.Is(err, broker.ErrUnrouted):
 		return "no queue took the copy, so its original stays: check that the target exists, then run the same command again"
-	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission): // a denial has other causes
+	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):
+		// A missing permission is left out, because neither of these causes would apply.
 		return "the broker refused the copy, so its original stays: the target may be full, or the message too large; fix that, then run the same command again"
 	case errors.Is(err, broker.ErrUnknown):
 		return unconfirmedAdvice(err)

@@ -84,7 +84,8 @@ func NameFlags(cmd *cobra.Command, err error) error {
 				if part[0] == '"' {
 					return part
 				}
-				return goField.ReplaceAllStringFunc(phraseReplacer.Replace(part), func(field string) string { return nameField(cmd, field) })
+				part = phraseReplacer.Replace(part)
+				return goField.ReplaceAllStringFunc(part, func(field string) string { return nameField(cmd, field) })
 			})
 		}
 		text.WriteString(line)

@@ -71,9 +71,10 @@ func (h *Hiding) rulesFor(m *broker.Stored) *hidingRules {
 
 // view returns m as people may see it.
 func (h *Hiding) view(m *broker.Stored) *masked.Message {
-	last := &h.cache.original
-	isCached := last.Message == m.Message && last.Position == m.Position && last.Capture == m.Capture && last.Queue == m.Queue
-	if !isCached {
+	cached := &h.cache.original
+	sameContent := cached.Message == m.Message && cached.Capture == m.Capture // Capture describes the failure
+	samePosition := cached.Queue == m.Queue && cached.Position == m.Position
+	if !sameContent || !samePosition {
 		h.cache = cachedView{original: *m, view: h.rulesFor(m).view(m)}
 	}
 	return h.cache.view
@@ -224,13 +225,16 @@ func (h *Hiding) PatchDiff(m *broker.Stored, changes patch.Patch) []string {
 // WatchExport returns a function to call with each exported message. An export is not masked, so that function warns at
 // the first message with hidden values, and at the first secret one.
 func (h *Hiding) WatchExport() func(*broker.Stored) {
+	hasHiddenValues := func(m *broker.Stored) bool {
+		return len(masked.Of(h.configAndStoreRules.compiledHide, m).Hidden()) > 0
+	}
 	var warnedOfHidden, warnedOfSecret bool
 	return func(m *broker.Stored) {
-		if !warnedOfSecret && h.configAndStoreRules.isSecret(m) {
+		if !warnedOfSecret && h.IsSecret(m) {
 			warnedOfSecret = true
 			h.printer.Warnf("this export has messages that match sensitive_keys, with their credentials: protect it, and delete it after use")
 		}
-		if !warnedOfHidden && !h.configAndStoreRules.isSecret(m) && len(masked.Of(h.configAndStoreRules.compiledHide, m).Hidden()) > 0 {
+		if !warnedOfHidden && !h.IsSecret(m) && hasHiddenValues(m) {
 			warnedOfHidden = true
 			h.printer.Warnf("this export has hidden values or credentials in the clear, because an import needs whole messages: protect it")
 		}

@@ -69,7 +69,8 @@ func (p *Progress) Text(done int, now time.Time) string {
 		return text
 	}
 	rate := float64(done) / took.Seconds()
-	left := time.Duration(float64(p.total-done) / rate * float64(time.Second))
+	secondsLeft := float64(p.total-done) / rate
+	left := time.Duration(secondsLeft * float64(time.Second))
 	return text + fmt.Sprintf(", %s a second, %v left", formatRate(rate), left.Round(time.Second))
 }
 

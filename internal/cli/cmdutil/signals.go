@@ -17,7 +17,8 @@ const duplicateSignalWindow = 100 * time.Millisecond
 // From the first signal on, it also catches SIGPIPE. If the log goes to tee(1), Ctrl-C ends that too, and the next log
 // line would kill this process in the middle of its shutdown.
 func stopSignals() <-chan os.Signal {
-	caught, forwarded := make(chan os.Signal, 2), make(chan os.Signal)
+	caught := make(chan os.Signal, 2) // room for the signal that cancels the command, and the one that ends the process
+	forwarded := make(chan os.Signal)
 	signal.Notify(caught, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // under nohup(1), Notify would make a hangup count again
 		signal.Notify(caught, syscall.SIGHUP)

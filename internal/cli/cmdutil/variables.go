@@ -43,8 +43,8 @@ var credentialVariables = Variables{
 func (e *Env) ReadURLFiles() (mistakes error) {
 	getenv := e.Getenv
 	urls := map[string]string{}
-	for _, from := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables} {
-		name := from[0] // Holdfast's own variable, and not its fallback
+	for _, variables := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables} {
+		name := variables[0] // Holdfast's own variable, and not its fallback
 		url, err := e.urlInFile(name)
 		urls[name] = url
 		mistakes = errors.Join(mistakes, err)
@@ -88,12 +88,13 @@ func (r *Runtime) WarnAboutURL(url string) {
 
 // FlagOrEnv returns flag or, if it is empty, the first of the variables that is set.
 func (e Env) FlagOrEnv(flag string, from Variables) string {
+	value := flag
 	for _, name := range from {
-		if flag == "" {
-			flag = e.Getenv(name)
+		if value == "" {
+			value = e.Getenv(name)
 		}
 	}
-	return strings.TrimSpace(flag)
+	return strings.TrimSpace(value)
 }
 
 // IsSecretVariable reports whether an environment variable may have a password or a key that Holdfast uses. For

@@ -54,10 +54,14 @@ func (l *Logins) read() error {
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return pathErr.Err // the caller names the path
 	}
+	errNotLogins := errors.New("it is not the JSON that holdfast login writes")
+	if err != nil || !json.Valid(text) { // unlike Decode, Valid also refuses text after the object
+		return errNotLogins
+	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
-	if err != nil || !json.Valid(text) || decoder.Decode(l) != nil { // the decoder's own error could quote a token
-		return errors.New("it is not the JSON that holdfast login writes")
+	if err := decoder.Decode(l); err != nil {
+		return errNotLogins // err could quote a token
 	}
 	return nil
 }

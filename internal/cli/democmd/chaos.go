@@ -83,7 +83,8 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 		return cmdutil.IsSecretVariable(name)
 	})
 	cfg.Logf = func(format string, args ...any) { fmt.Fprintf(r.Stderr, "holdfast: "+format+"\n", args...) }
-	defer cmdutil.CatchSIGPIPE()() // a closed pipe must not kill this process before it has removed its queues
+	stopCatching := cmdutil.CatchSIGPIPE() // a closed pipe must not kill this process before it has removed its queues
+	defer stopCatching()
 	report, err := chaos.Run(ctx, cfg)
 	if err != nil {
 		return err
@@ -98,7 +99,7 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 }
 
 // newChildCommand returns a subcommand that calls run, which takes its settings from the environment.
-func newChildCommand(r *cmdutil.Runtime, name string, run func(context.Context, func(string) string, io.Writer) error) *cobra.Command {
+func newChildCommand(r *cmdutil.Runtime, name string, run func(ctx context.Context, getenv func(string) string, out io.Writer) error) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Args: cmdutil.NoArgs,
 		// This uses os.Stdout, because after a stop signal r.Stdout no longer waits until a line is written.

@@ -142,11 +142,11 @@ func formatCommands(pairs ...string) string {
 	}
 	var b strings.Builder
 	for i := 0; i < len(pairs); i += 2 {
-		line := "  " + pairs[i]
-		if pairs[i+1] != "" {
-			line = render.Pad(line, width+2) + "  # " + pairs[i+1]
+		line, comment := pairs[i], pairs[i+1]
+		if comment != "" {
+			line = render.Pad(line, width) + "  # " + comment
 		}
-		b.WriteString(line + "\n")
+		b.WriteString("  " + line + "\n")
 	}
 	return b.String()
 }

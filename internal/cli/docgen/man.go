@@ -32,7 +32,8 @@ func writeManPages(dir, version string, date time.Time) error {
 		if err := doc.GenMan(cmd, header, &page); err != nil {
 			return err
 		}
-		roff := strings.Replace(roffEscapes.Replace(page.String()), ".SH ", alignLeft+".SH ", 1)
+		roff := roffEscapes.Replace(page.String())
+		roff = strings.Replace(roff, ".SH ", alignLeft+".SH ", 1) // before the first section heading
 		if err := os.WriteFile(filepath.Join(dir, name+".1"), []byte(roff), 0o644); err != nil {
 			return err
 		}

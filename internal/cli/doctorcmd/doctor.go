@@ -211,7 +211,10 @@ func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, error) {
 // exitError returns the error that sets the exit code, or nil. A source that did not answer counts as a failure, so
 // that CI does not pass on a partial check.
 func (d *doctorRun) exitError(rep doctor.Report) error {
-	if d.failOn > 0 && (rep.Worst() >= d.failOn || len(rep.Missed) > 0) {
+	if d.failOn == 0 { // --fail-on never
+		return nil
+	}
+	if rep.Worst() >= d.failOn || len(rep.Missed) > 0 {
 		return cmdutil.Incomplete("")
 	}
 	return nil

@@ -81,7 +81,8 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 	if len(f.roles) > 0 {
 		roles = f.roles
 	}
-	if slices.ContainsFunc(roles, func(role string) bool { return strings.HasPrefix(role, string(broker.RoleStore)) }) {
+	isStore := func(role string) bool { return strings.HasPrefix(role, string(broker.RoleStore)) } // also store=WHO
+	if slices.ContainsFunc(roles, isStore) {
 		f.receiptQueue = cmp.Or(f.receiptQueue, defaultReceiptQueue)
 	}
 	if err := broker.CheckBox(cmp.Or(f.receiptQueue, defaultReceiptQueue)); err != nil { // validates the name
@@ -90,13 +91,15 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 	for _, text := range roles {
 		role, who, _ := strings.Cut(text, "=")
 		n := broker.Needs{Role: broker.Role(role), Principal: who, Receipts: f.receiptQueue}
-		switch {
-		case n.Role == broker.RoleOperator, n.Role == broker.RoleStore:
+		switch n.Role {
+		case broker.RoleOperator, broker.RoleStore:
 			n.DeadLetters = f.from
-		case n.Role != broker.RoleConsumer:
+		case broker.RoleConsumer:
+			if queues[0] == "" { // there is only --from
+				return nil, cmdutil.Usagef("a consumer needs the name of a queue")
+			}
+		default:
 			return nil, cmdutil.Usagef("--role must be consumer, operator or store, not %q", role)
-		case queues[0] == "": // a consumer, with only --from
-			return nil, cmdutil.Usagef("a consumer needs the name of a queue")
 		}
 		for _, queue := range queues {
 			n.Queue = queue

@@ -54,7 +54,7 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 				return err
 			}
 			manifest.Version = topology.ManifestVersion
-			manifest.Declares = loaded.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
+			manifest.Declares = loaded.ofService(r.Namespace, prefix)
 			manifest.VHost = loaded.vhost
 			if manifest.VHost == "/" {
 				manifest.VHost = "" // a manifest leaves out the default virtual host
@@ -79,10 +79,12 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// isHoldfastName returns a predicate for the exchanges and queues that Holdfast declares itself.
-func isHoldfastName(namespace string) func(name string) bool {
+// ofService returns what a service declares in v: the names that begin with prefix, and the exchanges that they are
+// bound to. It leaves out what Holdfast declares itself in namespace, such as delay queues.
+func (v vhostTopology) ofService(namespace, prefix string) topology.Topology {
 	names := doctor.Names{Namespaces: []string{namespace}}
-	return func(name string) bool { return names.Role(name) != doctor.RoleForeign }
+	isHoldfastName := func(name string) bool { return names.Role(name) != doctor.RoleForeign }
+	return v.topology.Without(isHoldfastName).Of(prefix)
 }
 
 func newTopologyCheck(r *cmdutil.Runtime) *cobra.Command {
@@ -148,7 +150,7 @@ func newTopologyDiff(r *cmdutil.Runtime) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				from = loaded.topology.Without(isHoldfastName(r.Namespace)).Of(prefix)
+				from = loaded.ofService(r.Namespace, prefix)
 			}
 			return showChanges(r, topology.Diff(from, to))
 		},

@@ -63,10 +63,11 @@ func ErrorTitle(line string) string {
 // foldLongTrace leaves the frames of libraries out of a stack trace that is too long. If Shorten would only cut off the
 // end of text, it returns text whole: truncateLongValue cuts it later, and says that it has.
 func foldLongTrace(text string) string {
-	if short := fingerprint.Shorten(text, maxValueBytes); !strings.HasPrefix(text, short) {
-		return short
+	short := fingerprint.Shorten(text, maxValueBytes)
+	if hasFoldedNothing := strings.HasPrefix(text, short); hasFoldedNothing {
+		return text
 	}
-	return text
+	return short
 }
 
 // writtenHeaderValues returns the values that [Details.Opening] and [Details.Failure] have written, by the name of the

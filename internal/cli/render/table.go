@@ -40,7 +40,8 @@ func (t *Table) DropColumn(header string) {
 // DropEmptyColumns drops each column that has only blanks and dashes, as [Table.DropColumn] does.
 func (t *Table) DropEmptyColumns() {
 	for i, header := range slices.Backward(slices.Clone(t.Headers)) {
-		if !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" && row[i] != "-" }) {
+		hasValue := func(row []string) bool { return row[i] != "" && row[i] != "-" }
+		if !slices.ContainsFunc(t.Rows, hasValue) {
 			t.DropColumn(header)
 		}
 	}

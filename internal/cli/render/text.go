@@ -114,7 +114,8 @@ func OrDash(s string) string { return cmp.Or(s, "-") }
 
 // UnlessZero returns prefix followed by v, or "" if v is zero.
 func UnlessZero[T comparable](prefix string, v T) string {
-	if v == *new(T) {
+	var zero T
+	if v == zero {
 		return ""
 	}
 	return prefix + fmt.Sprint(v)

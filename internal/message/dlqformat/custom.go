@@ -83,9 +83,9 @@ func InUse() Custom {
 	return inUse.merged
 }
 
-// attempts returns the first of these retry counters that t has, plus one for the first attempt. It returns 0 if t has
-// none.
-func (t table) attempts(counters []string) int {
+// attemptsFromCounters returns the first of these retry counters that t has, plus one for the first attempt. It returns
+// 0 if t has none.
+func (t table) attemptsFromCounters(counters []string) int {
 	if i := slices.IndexFunc(counters, t.has); i >= 0 {
 		return t.count(counters[i]) + 1
 	}
@@ -97,7 +97,7 @@ func (t table) attempts(counters []string) int {
 func withCustom(r Record, h table) Record {
 	c := InUse()
 	r.Error = cmp.Or(h.firstNonEmpty(c.Error), r.Error, h.firstNonEmpty(usualHeaders.Error))
-	r.Attempts = cmp.Or(h.attempts(c.Counter), r.Attempts, h.attempts(usualHeaders.Counter))
+	r.Attempts = cmp.Or(h.attemptsFromCounters(c.Counter), r.Attempts, h.attemptsFromCounters(usualHeaders.Counter))
 	return r
 }
 

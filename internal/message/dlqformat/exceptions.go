@@ -38,5 +38,5 @@ func javaFailure(class, message, trace string) Record {
 	return Record{Error: joinError(class, message), ErrorType: class}
 }
 
-// joinError returns "class: message", or only the part that is not empty.
+// joinError returns "class: message", or only the part that is not empty. It drops colons and spaces at both ends.
 func joinError(class, message string) string { return strings.Trim(class+": "+message, ": ") }

@@ -99,7 +99,7 @@ func KafkaPosition(headers map[string]any) (at KafkaSource) {
 	return at
 }
 
-// Home returns the value of [KafkaHomeHeader], or "" if the partition is not known.
+// Home returns TOPIC/PARTITION, the value of [KafkaHomeHeader], or "" if the partition is not known.
 func (s KafkaSource) Home() string {
 	if s.Topic == "" || s.Partition < 0 {
 		return ""

@@ -57,7 +57,7 @@ func quarkusPayload(l DeadLetter) Payload {
 	} else if l.Key == "" {
 		payload.Dropped = []string{"its key"}
 	}
-	if value == "" {
+	if value == "" { // no bytes were saved, so the body is the message
 		return payload
 	}
 	if len(l.Body) == 0 || string(l.Body) == "null" {

@@ -83,7 +83,7 @@ func sneakersReport(l DeadLetter) (report table, inBody bool) {
 func unwrapSneakers(l DeadLetter) (o *Original, err error) {
 	report, inBody := sneakersReport(l)
 	if report == nil {
-		return o, nil
+		return o, nil // o is nil
 	}
 	body := l.Body
 	if inBody {

@@ -62,7 +62,7 @@ func wrapperRefusal(l DeadLetter) string {
 		return ""
 	}
 	w := readWrapper(l)
-	delete(w.fields, "reason") // many ordinary events have a reason, so it does not count here
+	delete(w.fields, "reason") // many ordinary events have a reason, so it does not count as an error here
 	if w.fields.first(errorFields...) != nil && len(w.payloadCandidates()) > 0 {
 		return "its body has an error beside a payload, so it may be a wrapper"
 	}

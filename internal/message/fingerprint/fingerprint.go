@@ -63,7 +63,7 @@ func Title(text string) string { return groupOf(text, nil).Title }
 // work. If [Shorten] has appended the original error's title to text, that title counts instead of the computed one.
 func groupOf(text string, values []Value) Group {
 	text, recorded := cutRecordedTitles(text)
-	return groupBy(CurrentRules, text, values).withTitle(recorded.of(CurrentRules))
+	return groupBy(CurrentRules, text, values).withTitle(recorded.titleFor(CurrentRules))
 }
 
 // group returns the group of c. Its title has at most maxBytes, and the form "LINE — causing OUTER — in PLACE", in

@@ -41,7 +41,7 @@ func basicLine(text string) string {
 		}
 	}
 	if strings.Contains(text, "\n") {
-		for _, find := range []func(string) string{pythonCause, lastCausedBy, nodeCause} {
+		for _, find := range []func(string) string{pythonCause, lastCausedBy, nodeCause} { // the first that finds one wins
 			if found := find(text); found != "" {
 				return found
 			}

@@ -18,7 +18,7 @@ func withoutData(line string) string {
 	if len(line) > maxListBytes || !mayHaveData(line) {
 		return line
 	}
-	line = withUnquotedDocument(line)
+	line = withUnquotedDocument(line) // first, so that the later steps pair the quotes correctly
 	line = withoutSQLRows(line)
 	line = withoutAllRecords(line)
 	line = withoutElision(line)

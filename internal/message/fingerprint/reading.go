@@ -23,7 +23,7 @@ func Read(text string) *Reading {
 func (r *Reading) Group(version int) Group {
 	if r.groups[version].ID == "" {
 		// The empty, non-nil slice asks for the group's Values.
-		r.groups[version] = r.groupBy(version, []Value{}).withTitle(r.recorded.of(version))
+		r.groups[version] = r.groupBy(version, []Value{}).withTitle(r.recorded.titleFor(version))
 	}
 	return r.groups[version]
 }

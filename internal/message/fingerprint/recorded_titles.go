@@ -22,11 +22,11 @@ var titleMarks = recordedTitles{
 	CurrentRules: "\n[grouped without its data as: ",
 }
 
-// of returns the recorded title for a version, or "". The versions from [thirdRules] on mostly agree, so one without a
-// line of its own uses that of the version before. They thus share the line that release dedfd39e can read.
-func (r recordedTitles) of(version int) string {
+// titleFor returns the recorded title for a version, or "". The versions from [thirdRules] on mostly agree, so one
+// without a line of its own uses that of the version before. They thus share the line that release dedfd39e can read.
+func (r recordedTitles) titleFor(version int) string {
 	if version > thirdRules && r[version] == "" {
-		return r.of(version - 1)
+		return r.titleFor(version - 1)
 	}
 	return r[version]
 }

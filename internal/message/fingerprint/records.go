@@ -26,6 +26,7 @@ var (
 )
 
 // withoutFirstRecord replaces the fields of the first Java record and of the first object in braces, if they are data.
+// The fourth rules and the current ones use it.
 func withoutFirstRecord(line string) string { return withoutFirstObject(withoutFirstJavaRecord(line)) }
 
 // javaRecord matches an object as Lombok, Kotlin and Java's records print it, such as Parcel(to=Anna Berg, paid=false)

@@ -22,7 +22,7 @@ func (s *scanner) readNumber(word string) {
 		if !strings.ContainsAny(next, "0123456789") {
 			break
 		}
-		if rest[0] == ':' && dots == 3 { // an IPv4 address, with its port
+		if rest[0] == ':' && dots == 3 { // three dots make an IPv4 address, so next is its port
 			s.mask(n)
 			s.readPort(next)
 			return

@@ -92,7 +92,7 @@ func shortenKeepingGroups(prefix string, titles recordedTitles, n int, shorten f
 			if roomLeft <= minFolded || recorded[version] != "" {
 				continue
 			}
-			titleOfShort := parsed.groupBy(version, nil).withTitle(recorded.of(version)).Title
+			titleOfShort := parsed.groupBy(version, nil).withTitle(recorded.titleFor(version)).Title
 			if titleOfShort != title {
 				recorded[version] = title
 			}

@@ -18,7 +18,7 @@ func oneLine(text string, maxBytes int) string {
 	return strings.Join(strings.Fields(strings.ToValidUTF8(cut(text, maxBytes), "?")), " ")
 }
 
-// cut shortens text at a character boundary.
+// cut returns the start of text, with at most maxBytes. It does not split a character.
 func cut(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text

@@ -117,7 +117,8 @@ func (e exception) place() string {
 // gets the same title as "found 7".
 var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least) (\d)`)
 
-// cause decides which parts of e go into the title.
+// cause decides which parts of e go into the title: its line, and for most errors also its place. If the line reports
+// an outage but names no address, it adds the wrapping error, which may say what is down.
 func (e exception) cause() cause {
 	c := readLine(withInputQuoted(withoutProperties(e.line)), e.report)
 	// "Expected at least 3" states a rule and not a count, so a line with "expected" stays as it is.

@@ -60,8 +60,9 @@ func libraryContext(text, line string) string {
 	return angleQuoted.ReplaceAllString(added, ` "$1"`)
 }
 
-// firstStack returns the frames of the first stack in text. It stops at the next line of text once it has a frame of
-// the application, or at the next goroutine. That leaves out suppressed exceptions and errors in properties.
+// firstStack returns the frames of the first stack in text. Once it has a frame of the application, it stops at the
+// next line of plain text. It also stops at the next goroutine. That leaves out suppressed exceptions and errors in
+// properties.
 func firstStack(text string) (stack frames) {
 	for _, e := range parseTrace(text) {
 		if e.isFrame() {

@@ -18,8 +18,8 @@ const (
 // ByRules returns the group that a version of the rules gives to this text.
 func ByRules(version int, text string) Group { return Read(text).Group(version) }
 
-// MayHaveMoved reports whether a text may have another group now than under a version from [secondRules] on. It only
-// looks for characters on which the newer rules act, so it is much faster than [ByRules].
+// MayHaveMoved reports whether the current rules may put a text into another group than an earlier version did, from
+// [secondRules] on. It only looks for characters on which the newer rules act, so it is much faster than [ByRules].
 func MayHaveMoved(text string) bool {
 	return strings.ContainsAny(text, "\n\\,;[{@'\"`") || strings.Contains(text, ". ") || mayHaveData(text)
 }

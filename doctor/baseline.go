@@ -72,19 +72,19 @@ func ParseBaseline(content []byte) (*Baseline, error) {
 	in := json.NewDecoder(bytes.NewReader(content))
 	in.DisallowUnknownFields()
 	if err := in.Decode(&b); err != nil {
-		return nil, fmt.Errorf("doctor: baseline%s: %w", baselineLine(content, err), inputfile.ExplainJSON(content, err))
+		return nil, fmt.Errorf("doctor: baseline%s: %w", errorLineSuffix(content, err), inputfile.ExplainJSON(content, err))
 	}
 	if _, err := in.Token(); err != io.EOF {
 		return nil, errors.New("doctor: baseline: there is more text after the JSON object")
 	}
-	if err := b.check(); err != nil {
+	if err := b.validate(); err != nil {
 		return nil, err
 	}
 	return &b, nil
 }
 
-// baselineLine returns the line of err as a suffix for an error text, if err has an offset.
-func baselineLine(content []byte, err error) string {
+// errorLineSuffix returns the line of err as a suffix for an error text, if err has an offset.
+func errorLineSuffix(content []byte, err error) string {
 	var syntax *json.SyntaxError
 	var wrongType *json.UnmarshalTypeError
 	var offset int64
@@ -99,7 +99,7 @@ func baselineLine(content []byte, err error) string {
 	return fmt.Sprintf(", line %d", 1+bytes.Count(content[:offset], []byte("\n")))
 }
 
-func (b *Baseline) check() error {
+func (b *Baseline) validate() error {
 	var errs []error
 	if b.Version != baselineVersion {
 		errs = append(errs, fmt.Errorf("doctor: baseline: version must be %d, not %d", baselineVersion, b.Version))
@@ -134,9 +134,8 @@ type Accepted struct {
 	By Acceptance `json:"by"`
 }
 
-// Apply moves accepted findings from Findings to Accepted, and lists the entries that are
-// Stale. An expired entry accepts nothing. An entry does not count as unused if its check
-// did not run.
+// Apply returns r with the findings that b accepts moved from r.Findings to r.Accepted, and with the entries that have
+// no effect in r.Stale. An expired entry accepts nothing. An entry does not count as unused if its check did not run.
 func (b *Baseline) Apply(r Report, now time.Time) Report {
 	used := make([]bool, len(b.Accepted))
 	var unaccepted []Finding
@@ -151,7 +150,7 @@ func (b *Baseline) Apply(r Report, now time.Time) Report {
 	}
 	for i, a := range b.Accepted {
 		expired := a.expired(now)
-		unused := !used[i] && r.ran(a.ID)
+		unused := !used[i] && r.didRunID(a.ID)
 		if expired || unused {
 			r.Stale = append(r.Stale, Stale{a, expired})
 		}
@@ -193,31 +192,31 @@ var quotePattern = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`).Replace
 // subjectMatches reports whether the whole text matches the pattern of an [Acceptance]. After a mismatch, it lets the
 // last * take one more character, and goes on from there. It never returns to an earlier *, so no pattern takes long.
 func subjectMatches(pattern, text string) bool {
-	p, s := []rune(pattern), []rune(text)
-	lastStar, starEnd := -1, 0 // the index of the last * in p, and the end of what it has matched in s
-	i, j := 0, 0               // the positions in p and s
-	for j < len(s) {
-		width, ok := tokenMatches(p[i:], s[j])
+	p, s := []rune(pattern), []rune(text) // by runes, so that ? matches a whole character
+	lastStar, starEnd := -1, 0            // the index of the last * in p, and the end of what it has matched in s
+	patternPos, textPos := 0, 0
+	for textPos < len(s) {
+		width, ok := tokenMatches(p[patternPos:], s[textPos])
 		switch {
-		case i < len(p) && p[i] == '*':
-			lastStar = i
-			starEnd = j
-			i++
+		case patternPos < len(p) && p[patternPos] == '*':
+			lastStar = patternPos
+			starEnd = textPos
+			patternPos++
 		case ok:
-			i += width
-			j++
+			patternPos += width
+			textPos++
 		case lastStar >= 0:
 			starEnd++
-			i = lastStar + 1
-			j = starEnd
+			patternPos = lastStar + 1
+			textPos = starEnd
 		default:
 			return false
 		}
 	}
-	for i < len(p) && p[i] == '*' {
-		i++
+	for patternPos < len(p) && p[patternPos] == '*' {
+		patternPos++
 	}
-	return i == len(p)
+	return patternPos == len(p)
 }
 
 // tokenMatches reports whether the first token of a pattern matches c, and returns the token's length. A token is a

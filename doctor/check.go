@@ -96,8 +96,8 @@ type Report struct {
 // DidRun reports whether the source of a check was available.
 func (r Report) DidRun(c Check) bool { return slices.Contains(r.Sources, c.Needs) }
 
-// ran is DidRun for a check's id.
-func (r Report) ran(id string) bool {
+// didRunID is DidRun for a check's id. It is false for a check that was not selected.
+func (r Report) didRunID(id string) bool {
 	return slices.ContainsFunc(r.Checks, func(c Check) bool { return c.ID == id && r.DidRun(c) })
 }
 
@@ -150,7 +150,7 @@ func (c Check) run(f *Facts) (found []Finding) {
 	}()
 	found = c.Find(f)
 	if c.Flow {
-		down := f.downQueues()
+		down := f.downQueueSubjects()
 		found = slices.DeleteFunc(found, func(finding Finding) bool { return down[finding.Subject] })
 	}
 	for i := range found {

@@ -11,7 +11,7 @@ import (
 
 func findAlarms(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
-		evidence := alarms(n)
+		evidence := describeAlarms(n)
 		if len(evidence) == 0 {
 			continue
 		}
@@ -29,8 +29,8 @@ func findAlarms(f *Facts) (found []Finding) {
 // fileAlarmRatio is the share of used file descriptors at which a node has effectively run out.
 const fileAlarmRatio = 0.97
 
-// alarms describes each resource of which a node has run out.
-func alarms(n management.Node) (lines []string) {
+// describeAlarms returns a line for each resource of which a node has run out.
+func describeAlarms(n management.Node) (lines []string) {
 	if n.MemoryAlarm {
 		lines = append(lines, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
 	}
@@ -48,7 +48,7 @@ func alarms(n management.Node) (lines []string) {
 func (f *Facts) blockedPublishers() (lines []string) {
 	for _, c := range f.RabbitMQ.Connections {
 		if isBlocked(c) {
-			lines = append(lines, blockedLine(c))
+			lines = append(lines, describeBlocked(c))
 		}
 	}
 	return truncateList(lines)
@@ -57,7 +57,7 @@ func (f *Facts) blockedPublishers() (lines []string) {
 func findNearAlarms(f *Facts) (found []Finding) {
 	const near = 0.9 // of the limit
 	for _, n := range f.RabbitMQ.Nodes {
-		if len(alarms(n)) > 0 || !n.Running {
+		if len(describeAlarms(n)) > 0 || !n.Running {
 			continue
 		}
 		var evidence []string
@@ -89,7 +89,7 @@ func isNearDiskAlarm(n management.Node) bool { return n.DiskLimit > 0 && 2*n.Dis
 // findBlockedConnections finds connections that RabbitMQ blocks although no node shows an alarm.
 func findBlockedConnections(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
-		if len(alarms(n)) > 0 {
+		if len(describeAlarms(n)) > 0 {
 			return nil // the finding of findAlarms names the blocked connections
 		}
 	}
@@ -100,7 +100,7 @@ func findBlockedConnections(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: Error, Subject: fmt.Sprintf("connection %q", c.Name),
 			Summary:  "RabbitMQ takes no messages from this client",
-			Evidence: []string{blockedLine(c)},
+			Evidence: []string{describeBlocked(c)},
 			Notice:   "this client's messages do not arrive, and it gets no error",
 			Remedy:   []string{"See whether a node has an alarm:", "rabbitmq-diagnostics alarms"},
 			Limits:   "an alarm that ended a moment ago may still show",
@@ -109,9 +109,11 @@ func findBlockedConnections(f *Facts) (found []Finding) {
 	return found
 }
 
+// isBlocked reports whether RabbitMQ takes no messages from a connection. A "blocked" connection has tried to publish
+// during an alarm. A "blocking" one will be blocked as soon as it tries.
 func isBlocked(c management.Connection) bool { return c.State == "blocked" || c.State == "blocking" }
 
-func blockedLine(c management.Connection) string {
+func describeBlocked(c management.Connection) string {
 	return fmt.Sprintf("connection %q of user %q, client %q: %s", c.Name, c.User, c.ClientName, c.State)
 }
 

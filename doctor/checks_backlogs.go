@@ -36,7 +36,7 @@ func findBacklogs(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
 			Summary: fmt.Sprintf("it gets messages faster than its consumers finish them: %s, %d more than %v ago", countWaiting(q.now.Messages, "message"), growth, roundSeconds(q.interval())),
-			Evidence: withOwner(f, q.now.VHost, q.now.Name,
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name,
 				fmt.Sprintf("%s acknowledged %d in that time: at this pace the backlog takes %v", count(q.now.Consumers, "consumer"), q.delta.Acked, timeToClear.Round(time.Minute))),
 			Notice: "work from this queue is late, and falls further behind",
 			Remedy: []string{q.backlogRemedy()},
@@ -79,7 +79,7 @@ func findFull(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
 			Summary:  fmt.Sprintf("this queue is full, and RabbitMQ %s", consequence),
-			Evidence: withOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("%s; %d published in %v", fill, q.delta.Published, roundSeconds(q.interval()))),
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("%s; %d published in %v", fill, q.delta.Published, roundSeconds(q.interval()))),
 			Notice:   "these messages are never processed",
 			Remedy:   []string{"Let the consumers catch up: start more, or restart those that are stuck.", raiseLimitRemedy(q.now, argument)},
 			Limits:   "some queues keep only the latest messages on purpose",
@@ -88,9 +88,9 @@ func findFull(f *Facts) (found []Finding) {
 	return found
 }
 
-// atLimit returns the argument of a length limit that the queue has reached, or nearly, and a text that says how full
-// the queue is. Both are empty if it has room. A queue for just one message keeps the latest on purpose, and does not
-// count.
+// atLimit returns the argument of a length limit of which the queue has used nine tenths or more, or that its next
+// message would exceed, and a text that says how full the queue is. Both are empty if it has room. A queue for just one
+// message keeps the latest on purpose, and does not count.
 func (q queueDelta) atLimit() (argument, fill string) {
 	now := q.now
 	effective := q.index.Queue(now.Name)
@@ -112,8 +112,8 @@ func (q queueDelta) atLimit() (argument, fill string) {
 // policy can be changed, but a queue's argument cannot. If both set the limit, the lower number applies.
 func raiseLimitRemedy(q *management.Queue, argument string) string {
 	key := strings.TrimPrefix(argument, "x-")
-	own, isArgument := q.Arguments.Number(argument)
-	if inForce, _ := q.InForce().Number(argument); isArgument && own == inForce {
+	argumentValue, isArgument := q.Arguments.Number(argument)
+	if inForce, _ := q.InForce().Number(argument); isArgument && argumentValue == inForce {
 		return "Or move to a new queue without the argument " + argument + ", and set " + key + " by a policy. " +
 			"A policy cannot raise an argument, and declaring this queue with another value gets PRECONDITION_FAILED."
 	}
@@ -126,7 +126,7 @@ func raiseLimitRemedy(q *management.Queue, argument string) string {
 	}
 	remedy := "Or raise " + key + " in " + cmp.Or(strings.Join(policies, " or "), "its policy") + "."
 	if isArgument {
-		remedy += fmt.Sprintf(" That works up to %d, which the queue's argument %s sets.", own, argument)
+		remedy += fmt.Sprintf(" That works up to %d, which the queue's argument %s sets.", argumentValue, argument)
 	}
 	return remedy
 }

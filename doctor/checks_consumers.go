@@ -28,11 +28,12 @@ func findUnconsumed(f *Facts) (found []Finding) {
 	if f.RabbitMQ.Overview.StatsOff {
 		return nil // every queue seems to have no consumer
 	}
-	found = f.findUnfetched()
+	found = f.findUnpolled()
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
 			role := v.roles[q.Name]
+			// RoleSource is a work queue. RoleLatest keeps just its last few messages, and may be a work queue too.
 			expectsConsumer := (role == RoleSource || role == RoleLatest) && q.Type != "stream"
 			if !expectsConsumer || q.Consumers > 0 || q.Ready+q.Unacked == 0 {
 				continue
@@ -47,7 +48,7 @@ func findUnconsumed(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name),
 				Summary:  fmt.Sprintf("nobody consumes this queue, and %s in it", countWaiting(q.Ready+q.Unacked, "message")),
-				Evidence: withOwner(f, q.VHost, q.Name, "it has no consumer", f.traffic().growthText(v, q)),
+				Evidence: evidenceWithOwner(f, q.VHost, q.Name, "it has no consumer", f.traffic().growthText(v, q)),
 				Notice:   "these messages are not processed, and nobody gets an error",
 				Remedy: []string{
 					"Start the service that consumes it. If it runs, its log says why it takes nothing: perhaps it waits for a service that is down, or RabbitMQ refuses its login. " +
@@ -62,9 +63,9 @@ func findUnconsumed(f *Facts) (found []Finding) {
 	return found
 }
 
-// findUnfetched finds queues that a service polls with basic.get, as PHP workers do, and that nobody polled between the
+// findUnpolled finds queues that a service polls with basic.get, as PHP workers do, and that nobody polled between the
 // snapshots although messages waited. It reports at Info, because an overdue worker looks the same as a nightly job.
-func (f *Facts) findUnfetched() (found []Finding) {
+func (f *Facts) findUnpolled() (found []Finding) {
 	if !f.canCompare() {
 		return nil
 	}
@@ -83,7 +84,7 @@ func (f *Facts) findUnfetched() (found []Finding) {
 			found = append(found, Finding{
 				Severity: Info, Subject: v.subject("queue", q.Name),
 				Summary:  fmt.Sprintf("nobody has asked for messages of this queue for %v, and %s in it", roundSeconds(f.traffic().interval()), countWaiting(q.Ready, "message")),
-				Evidence: withOwner(f, q.VHost, q.Name, "its service polls for messages instead of subscribing", f.traffic().growthText(v, q)),
+				Evidence: evidenceWithOwner(f, q.VHost, q.Name, "its service polls for messages instead of subscribing", f.traffic().growthText(v, q)),
 				Notice:   "nothing, if a job comes for them later; otherwise the work is not done",
 				Remedy:   []string{"Check that the workers of this queue are running."},
 				Limits:   "a job that comes now and then looks the same between its runs",
@@ -116,7 +117,7 @@ func findAutoAck(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: v.subject("queue", c.Queue),
 			Summary:  "a consumer uses auto-ack, so it loses the messages that it holds whenever it stops",
-			Evidence: withOwner(f, c.VHost, c.Queue, f.traffic().describeClient(c.Channel)),
+			Evidence: evidenceWithOwner(f, c.VHost, c.Queue, f.traffic().describeClient(c.Channel)),
 			Notice:   "a few messages vanish at each restart or crash of that consumer",
 			Remedy:   []string{"Consume with manual acknowledgements (auto_ack=false), unless losing messages is fine."},
 		})

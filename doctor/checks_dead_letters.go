@@ -11,19 +11,21 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// deadLetterChecks find the ways in which RabbitMQ silently deletes rejected, expired or unroutable messages.
+// deadLetterChecks find the ways in which RabbitMQ silently deletes rejected, expired or unroutable messages. Several
+// read [topology.Path] values. A path is the route of one queue's dead letters, and each of its hops leads from a queue
+// through a dead-letter exchange.
 var deadLetterChecks = []Check{
 	{
 		ID: "HF001", Title: "rejected messages that are deleted: the dead-letter exchange is missing or has no queue", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
-		Find: inEachVHost(findBlackHoles),
+		Find: inEachVHost(findDeadEndExchanges),
 	},
 	{
 		ID: "HF003", Title: "rejected messages that are deleted: no dead-letter queue is bound with their key", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
-		Find: inEachVHost(findLostKeys),
+		Find: inEachVHost(findUnboundDeadLetterKeys),
 	},
 	{
 		ID: "HF004", Title: "messages that are deleted after too many deliveries, since their queue has no dead-letter exchange", Needs: SourceRabbitMQ, Runbook: poisonRunbook,
-		Find: inEachVHost(findLimitsWithoutTarget),
+		Find: inEachVHost(findLimitsThatDelete),
 	},
 	{
 		ID: "HF005", Title: "delivery limit of -1 in a policy, which RabbitMQ does not obey", Needs: SourceRabbitMQ, Runbook: poisonRunbook,
@@ -55,15 +57,16 @@ var deadLetterChecks = []Check{
 	},
 }
 
-// findBlackHoles finds dead-letter exchanges that do not exist, or lead to no queue. It reports each exchange once,
-// however many queues use it.
-func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
+// findDeadEndExchanges finds dead-letter exchanges that do not exist, or lead to no queue. It reports each exchange
+// once, however many queues use it.
+func findDeadEndExchanges(_ *Facts, v *vhost) (found []Finding) {
 	queuesByExchange := map[string][]string{}
 	for _, path := range v.paths {
 		for _, hop := range path.Hops {
 			if hop.Queue != path.Queue {
 				continue // a later hop starts at another queue, and is checked with that queue's own path
 			}
+			// BlackHole means that these dead letters reach no queue. If other keys would, HF003 reports that instead.
 			leadsNowhere := hop.Promise == topology.BlackHole && !v.leadsToQueue(hop.Exchange)
 			if !hop.Exists || leadsNowhere {
 				queuesByExchange[hop.Exchange] = append(queuesByExchange[hop.Exchange], hop.Queue)
@@ -96,9 +99,9 @@ func declareCatchAllRemedy(exchange string) string {
 	return "Declare the exchange " + textfmt.ShellQuote(exchange) + " with the type fanout, and bind a queue to it. Then run the doctor again."
 }
 
-// findLostKeys finds queues whose dead-letter exchange leads to queues, but not for the routing keys that their dead
-// letters have.
-func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
+// findUnboundDeadLetterKeys finds queues whose dead-letter exchange leads to queues, but not for the routing keys that
+// their dead letters have.
+func findUnboundDeadLetterKeys(_ *Facts, v *vhost) (found []Finding) {
 	for _, path := range v.paths {
 		for _, hop := range path.Hops {
 			if hop.Queue != path.Queue {
@@ -124,7 +127,7 @@ func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 	case isDelayQueue && !hasFixedKey: // its messages keep their own keys, and we cannot see those in CC or BCC headers
 		severity = Info
 		limits = "a publisher may have given its messages more keys, in a header CC or BCC: then they arrive"
-	case someKeysArrive, isEmptyDelayQueue:
+	case someKeysArrive, isEmptyDelayQueue: // the loss is partial, or no message is waiting to be lost
 		severity = Warning
 	}
 	remedy := fmt.Sprintf("Bind the dead-letter queue to %s with the key %s, too.", textfmt.ShellQuote(hop.Exchange), textfmt.ShellQuote(hop.Lost[0]))
@@ -133,7 +136,7 @@ func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 		remedy = "Declare a durable queue " + textfmt.ShellQuote(hop.Lost[0]) + "."
 	case hop.Exchange == "":
 		remedy = "Give this queue a dead-letter routing key that is the name of a queue: dead-letter-routing-key in a policy."
-	case strings.ContainsAny(hop.Lost[0], "*#"):
+	case strings.ContainsAny(hop.Lost[0], "*#"): // a binding's pattern, so the messages' real keys are unknown
 		remedy = "Give this queue a dead-letter routing key that is bound: dead-letter-routing-key in a policy."
 	}
 	var bound []string
@@ -158,9 +161,9 @@ func lostKeyFinding(v *vhost, hop topology.Hop) Finding {
 func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 	for _, path := range v.paths {
 		q := v.index.Queue(path.Queue)
-		confirmed, asked := q.AtLeastOnce()
+		inForce, requested := q.AtLeastOnce()
 		hasTarget := len(path.Hops) > 0 && path.Hops[0].Promise != topology.BlackHole
-		if !asked || confirmed || !hasTarget {
+		if !requested || inForce || !hasTarget {
 			continue
 		}
 		found = append(found, Finding{
@@ -179,7 +182,7 @@ func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 func findCycles(_ *Facts, v *vhost) (found []Finding) {
 	reported := map[string]bool{}
 	for _, path := range v.paths {
-		if !path.Dropped {
+		if !path.Dropped { // Dropped means that the path is a cycle in which messages are certain to expire
 			continue
 		}
 		var members []string
@@ -214,7 +217,7 @@ func findCycles(_ *Facts, v *vhost) (found []Finding) {
 // findExpiringQueues finds durable queues with x-expires. That is usual for the queue of a single client, so all such
 // queues share one remark.
 func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
-	var replies []string
+	var singleClientQueues []string
 	for _, q := range v.queues {
 		effective := v.index.Queue(q.Name)
 		expiresMS, expires := effective.Number(topology.ArgExpires)
@@ -223,10 +226,10 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 			continue
 		}
 		if v.roles[q.Name] == RoleReply {
-			replies = append(replies, q.Name)
+			singleClientQueues = append(singleClientQueues, q.Name)
 			continue
 		}
-		if ttl, delays := effective.Number(topology.ArgMessageTTL); delays && ttl < expiresMS && v.roles[q.Name] == RoleWaiting {
+		if ttl, hasTTL := effective.Number(topology.ArgMessageTTL); hasTTL && ttl < expiresMS && v.roles[q.Name] == RoleWaiting {
 			continue // the messages of this delay queue move on before RabbitMQ deletes the queue
 		}
 		found = append(found, Finding{
@@ -237,15 +240,15 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 			Remedy:   []string{"Recreate the queue without x-expires, or take expires out of the policy that sets it."},
 		})
 	}
-	if len(replies) > 0 {
+	if len(singleClientQueues) > 0 {
 		subject := fmt.Sprintf("virtual host %q", v.name)
-		if len(replies) == 1 {
-			subject = v.subject("queue", replies[0])
+		if len(singleClientQueues) == 1 {
+			subject = v.subject("queue", singleClientQueues[0])
 		}
 		found = append(found, Finding{
 			Severity: Info, Subject: subject,
-			Summary:  fmt.Sprintf("RabbitMQ deletes %s with the messages in it when its client stays away", count(int64(len(replies)), "queue")),
-			Evidence: []string{"each is for one client, and has x-expires: " + quoteList(replies)},
+			Summary:  fmt.Sprintf("RabbitMQ deletes %s with the messages in it when its client stays away", count(int64(len(singleClientQueues)), "queue")),
+			Evidence: []string{"each is for one client, and has x-expires: " + quoteList(singleClientQueues)},
 			Notice:   "a client that comes back too late has missed something",
 			Remedy:   []string{"Nothing, if these are replies or devices that may miss messages. Otherwise declare them without x-expires."},
 		})
@@ -253,6 +256,8 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
+// findMissingAlternates finds exchanges whose alternate exchange, which should catch their unroutable messages, does
+// not exist.
 func findMissingAlternates(_ *Facts, v *vhost) (found []Finding) {
 	for _, e := range v.exchanges {
 		if e.Alternate == "" || v.index.Exchange(e.Alternate) != nil {
@@ -283,7 +288,7 @@ func findRejected(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
 			Summary: fmt.Sprintf("its consumers have rejected at least %s, and RabbitMQ has deleted them", count(n, "message")),
-			Evidence: withOwner(f, q.now.VHost, q.now.Name, "the queue has no dead-letter exchange",
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, "the queue has no dead-letter exchange",
 				fmt.Sprintf("%d delivered, %d of them again; %d acknowledged", q.now.Totals.Delivered, q.now.Totals.Redelivered, q.now.Totals.Acked)),
 			Notice: "these messages were never processed, and have left no trace",
 			Remedy: append([]string{"The service's log may say why it rejects them."},

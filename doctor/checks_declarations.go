@@ -20,7 +20,7 @@ func findRefusedDeclarations(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		// If two manifests declare something differently, we cannot know which applies. HF072 reports that, so it counts
 		// as reported from the start.
-		reported := f.conflicts()
+		reported := f.conflictingSubjects()
 		report := func(kind, name, declarer string, differences []string) {
 			key := fmt.Sprintf("%s %q", kind, name)
 			if len(differences) > 0 && !reported[key] {
@@ -64,7 +64,7 @@ type declaration struct {
 // declarations returns what the manifests and the configured consumer will declare in v.
 func (f *Facts) declarations(v *vhost) (all []declaration) {
 	for _, m := range f.Manifests {
-		if f.declaredIn(m, v) {
+		if f.manifestAppliesTo(m, v) {
 			all = append(all, declaration{fmt.Sprintf("service %q", m.Service), m.Declares})
 		}
 	}
@@ -74,8 +74,8 @@ func (f *Facts) declarations(v *vhost) (all []declaration) {
 	return all
 }
 
-// declaredIn reports whether a manifest applies to v: it names v, or v is the only virtual host inspected.
-func (f *Facts) declaredIn(m topology.Manifest, v *vhost) bool {
+// manifestAppliesTo reports whether a manifest applies to v: it names v, or v is the only virtual host inspected.
+func (f *Facts) manifestAppliesTo(m topology.Manifest, v *vhost) bool {
 	return cmp.Or(m.VHost, "/") == v.name || len(f.vhosts()) == 1
 }
 
@@ -85,9 +85,9 @@ func (f *Facts) declaredIn(m topology.Manifest, v *vhost) bool {
 //   - a delivery limit of -1, which the driver adds on RabbitMQ 4 so that a quorum queue drops nothing.
 func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	for _, queue := range s.Queues {
-		source := s.source(queue)
-		for _, d := range s.Rungs {
-			existing := v.byName[s.namespace().Rung(queue, d)]
+		source := s.source(queue) // the work queue, with the settings that decide which queues it needs
+		for _, delay := range s.Rungs {
+			existing := v.byName[s.namespace().Rung(queue, delay)]
 			if existing != nil && existing.Type == "quorum" {
 				source.QuorumRungs = true
 			}
@@ -104,8 +104,8 @@ func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	return all
 }
 
-// conflicts returns the subjects that manifests declare in conflicting ways.
-func (f *Facts) conflicts() map[string]bool {
+// conflictingSubjects returns the subjects that manifests declare in conflicting ways.
+func (f *Facts) conflictingSubjects() map[string]bool {
 	subjects := map[string]bool{}
 	for _, fault := range topology.Check(f.Manifests) {
 		if fault.Kind == topology.Conflict {
@@ -124,7 +124,7 @@ func queueDifferences(want topology.Queue, have *management.Queue) (lines []stri
 		lines = appendIfDifferent(lines, "type", want.Type, have.Type)
 	}
 	lines = appendIfDifferent(lines, "auto-delete", want.Delete, have.Delete)
-	return argumentDifferences(lines, want.Arguments, have.Arguments)
+	return appendArgumentDifferences(lines, want.Arguments, have.Arguments)
 }
 
 func exchangeDifferences(want topology.Exchange, have *topology.Exchange) (lines []string) {
@@ -134,7 +134,7 @@ func exchangeDifferences(want topology.Exchange, have *topology.Exchange) (lines
 	lines = appendIfDifferent(lines, "type", want.Type, have.Type)
 	lines = appendIfDifferent(lines, "durable", want.Durable, have.Durable)
 	lines = appendIfDifferent(lines, "auto-delete", want.Delete, have.Delete)
-	return argumentDifferences(lines, want.Arguments, have.Arguments)
+	return appendArgumentDifferences(lines, want.Arguments, have.Arguments)
 }
 
 func appendIfDifferent[T comparable](lines []string, name string, want, have T) []string {
@@ -144,19 +144,19 @@ func appendIfDifferent[T comparable](lines []string, name string, want, have T) 
 	return append(lines, fmt.Sprintf("%s: %v will be declared, %v is there", name, want, have))
 }
 
-// argumentDifferences appends a line for each argument that differs. It skips the queue type, which is compared
+// appendArgumentDifferences appends a line for each argument that differs. It skips the queue type, which is compared
 // separately.
-func argumentDifferences(lines []string, want, have map[string]any) []string {
+func appendArgumentDifferences(lines []string, want, have map[string]any) []string {
 	names := slices.Sorted(maps.Keys(want))
 	for _, name := range slices.Sorted(maps.Keys(have)) {
-		if _, both := want[name]; !both {
+		if _, isWanted := want[name]; !isWanted {
 			names = append(names, name)
 		}
 	}
 	for _, name := range names {
-		w, h := formatArgument(want[name]), formatArgument(have[name])
-		if name != topology.ArgQueueType && w != h {
-			lines = append(lines, fmt.Sprintf("%s: %s will be declared, %s is there", name, w, h))
+		wantText, haveText := formatArgument(want[name]), formatArgument(have[name])
+		if name != topology.ArgQueueType && wantText != haveText {
+			lines = append(lines, fmt.Sprintf("%s: %s will be declared, %s is there", name, wantText, haveText))
 		}
 	}
 	return lines

@@ -11,29 +11,29 @@ import (
 // there is no dead-letter exchange. These checks find limits that delete messages, or do not mean what their author
 // thought.
 
-// findLimitsWithoutTarget finds work queues that have a delivery limit and no dead-letter exchange. It reports them
+// findLimitsThatDelete finds work queues that have a delivery limit and no dead-letter exchange. It reports them
 // together, because on RabbitMQ 4 every quorum queue has such a limit by default.
-func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
+func findLimitsThatDelete(f *Facts, v *vhost) []Finding {
 	var names []string
-	limit := int64(0)
+	highestLimit := int64(0)
 	for _, path := range v.paths {
 		deletesAtLimit := path.Limit != 0 && !v.hasDeadLetterExchange(path.Queue)
 		if !deletesAtLimit || !v.roles[path.Queue].mayBeWorkQueue() {
 			continue
 		}
-		holdfastParksFirst := v.isHoldfastSource(path.Queue) && path.Limit >= minSafeDeliveryLimit
+		holdfastParksFirst := v.isOrWasConsumedByHoldfast(path.Queue) && path.Limit >= minSafeDeliveryLimit
 		if holdfastParksFirst || f.onlyAutoAck(v, path.Queue) {
 			continue
 		}
 		names = append(names, path.Queue)
-		limit = max(limit, path.Limit)
+		highestLimit = max(highestLimit, path.Limit)
 	}
 	if len(names) == 0 {
 		return nil
 	}
 	return []Finding{{
 		Severity: Warning, Subject: fmt.Sprintf("virtual host %q", v.name), Affects: v.queueIDs(names),
-		Summary:  fmt.Sprintf("RabbitMQ deletes a message after %d failed deliveries", limit),
+		Summary:  fmt.Sprintf("RabbitMQ deletes a message after %d failed deliveries", highestLimit),
 		Evidence: []string{fmt.Sprintf("%s without a dead-letter exchange: %s", count(int64(len(names)), "queue"), quoteList(names))},
 		Notice:   "a message that crashes its consumer again and again is deleted without a trace",
 		Remedy:   f.deadLetterRemedy(v, "dead-letters", names),
@@ -50,24 +50,24 @@ const minSafeDeliveryLimit = 6
 // delivered twice, so a delivery limit has no effect.
 func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
 	totals := v.byName[queue].Totals
-	automatic := v.roles[queue] == RoleFetched && totals.Grabbed == totals.Fetched // each basic.get was without ack
+	hasAutoAckClient := v.roles[queue] == RoleFetched && totals.Grabbed == totals.Fetched // each basic.get was without ack
 	for _, c := range f.RabbitMQ.Consumers {
 		if c.VHost == v.name && c.Queue == queue {
 			if c.Ack {
 				return false
 			}
-			automatic = true
+			hasAutoAckClient = true
 		}
 	}
-	return automatic
+	return hasAutoAckClient
 }
 
 // findUnlimitedByPolicy finds quorum queues whose policy asks for no delivery limit (-1), while RabbitMQ reports a
 // limit.
 func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
 	for _, q := range v.queues {
-		asked, isSet := q.Effective.Number("delivery-limit")
-		asksForNoLimit := isSet && asked < 0
+		policyLimit, isSet := q.Effective.Number("delivery-limit")
+		asksForNoLimit := isSet && policyLimit < 0
 		hasLimit := q.Type == "quorum" && q.DeliveryLimit > 0
 		if !asksForNoLimit || !hasLimit {
 			continue
@@ -87,7 +87,7 @@ func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
 // deletes a message at its first requeue.
 func findUnlimitedOnRabbitMQ3(f *Facts, v *vhost) (found []Finding) {
 	if topology.RulesOf(f.RabbitMQ.Overview.Version).DefaultLimit > 0 {
-		return nil // RabbitMQ 4 or later
+		return nil // RabbitMQ 4 or later, since RabbitMQ 3 has no default delivery limit
 	}
 	for _, q := range v.queues {
 		if n, ok := q.Arguments.Number(topology.ArgDeliveryLimit); !ok || n >= 0 {

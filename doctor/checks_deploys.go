@@ -54,6 +54,7 @@ var deployChecks = []Check{
 	},
 }
 
+// findRefusedLogin reports that the broker refused the doctor when it logged in with the service's credentials.
 func findRefusedLogin(f *Facts) []Finding {
 	s := f.Service
 	if !s.loginWasRefused() {
@@ -77,7 +78,8 @@ func findRefusedLogin(f *Facts) []Finding {
 	}}
 }
 
-// findDifferentPasswords reports that the password in the broker's URL differs from its second copy.
+// findDifferentPasswords reports that the password in the broker's URL differs from a second copy that the doctor was
+// given, as in a file.
 func findDifferentPasswords(f *Facts) []Finding {
 	s := f.Service
 	if !s.Stored || !s.StoredDiffers {

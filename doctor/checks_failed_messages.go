@@ -43,22 +43,22 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 				summary = countWaiting(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone, or the broker has restarted"
 			}
 			if since, known := f.waitingSince(q); known {
-				how := ", the oldest for "
+				ageIntro := ", the oldest for "
 				if since.Equal(q.IdleSince) { // we only know the queue's last use, and the message can be much older
-					how += "at least "
+					ageIntro += "at least "
 				}
-				summary += how + formatAge(f.Now.Sub(since))
+				summary += ageIntro + formatAge(f.Now.Sub(since))
 			}
 			if before := v.before[q.Name]; before != nil && q.Messages-before.Messages >= burstThreshold {
 				severity = Error // something fails right now
 				summary += fmt.Sprintf("; %d of them came within %v", q.Messages-before.Messages, roundSeconds(f.traffic().interval()))
 			}
 			sources := v.sourcesOfDeadLetters(q.Name)
-			evidence := withOwner(f, q.VHost, q.Name, f.traffic().growthText(v, q))
+			evidence := evidenceWithOwner(f, q.VHost, q.Name, f.traffic().growthText(v, q))
 			if len(sources) > 0 {
 				evidence = append(evidence, "they can come from "+quoteList(sources))
 			}
-			if v.hasDrainMark(q.Name) {
+			if v.isDrainedByStore(q.Name) {
 				evidence = append(evidence, "the failure store has not taken them yet: holdfast serve is behind, or does not run")
 			}
 			if role == RoleDead && v.hasOnlyAmbiguousName(q.Name) {
@@ -74,7 +74,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 				Limits: "the doctor cannot see a tool that polls the queue without subscribing",
 			})
 		}
-		found = v.mergeFanouts(found)
+		found = v.mergeFanouts(found) // queues that get the same dead letters from a fanout share one finding
 	}
 	return found
 }
@@ -104,7 +104,7 @@ func (v *vhost) hasWaitingFailures(q *management.Queue) bool {
 	switch {
 	case !role.Kept() || q.Type == "stream":
 		return false
-	case v.hasDrainMark(q.Name):
+	case v.isDrainedByStore(q.Name):
 		return q.Ready > 0 // holdfast serve empties this queue into a database: unacknowledged messages are on their way
 	case role == RoleDead && hasSubscriber(q):
 		return false // that consumer deals with them
@@ -146,16 +146,16 @@ func findFillingDisks(f *Facts) (found []Finding) {
 		if !n.Running || n.DiskLimit == 0 {
 			continue
 		}
-		hasPlenty := n.DiskFree > 3*n.DiskLimit
-		if hasPlenty || isNearDiskAlarm(n) { // HF040 and HF041 report a disk alarm, and its approach
+		hasPlenty := n.DiskFree > 3*n.DiskLimit // DiskLimit is the free space at which RabbitMQ blocks publishers
+		if hasPlenty || isNearDiskAlarm(n) {    // HF040 and HF041 report a disk alarm, and its approach
 			continue
 		}
-		kept := f.largestFailureQueues(n.Name)
-		if len(kept) == 0 {
+		largest := f.largestFailureQueues(n.Name)
+		if len(largest) == 0 {
 			continue
 		}
 		evidence := []string{fmt.Sprintf("%s free; at %s RabbitMQ blocks all publishers", formatBytes(n.DiskFree), formatBytes(n.DiskLimit))}
-		for _, q := range kept {
+		for _, q := range largest {
 			evidence = append(evidence, fmt.Sprintf("queue %q: %s in %s", q.Name, formatBytes(q.Bytes), count(q.Messages, "message")))
 		}
 		found = append(found, Finding{
@@ -172,25 +172,25 @@ func findFillingDisks(f *Facts) (found []Finding) {
 
 // largestFailureQueues returns the largest queues of a node in which messages wait for a person, and which have no
 // length limit.
-func (f *Facts) largestFailureQueues(node string) (kept []management.Queue) {
+func (f *Facts) largestFailureQueues(node string) (largest []management.Queue) {
 	for _, v := range f.vhosts() {
 		for _, q := range v.queues {
 			canPileUp := v.roles[q.Name].Kept() && !v.hasLengthLimit(q.Name)
 			if canPileUp && q.Node == node && q.Messages > 0 {
-				kept = append(kept, q)
+				largest = append(largest, q)
 			}
 		}
 	}
-	slices.SortStableFunc(kept, func(a, b management.Queue) int { return int(b.Bytes - a.Bytes) })
+	slices.SortStableFunc(largest, func(a, b management.Queue) int { return int(b.Bytes - a.Bytes) })
 	const maxShown = 3
-	return kept[:min(len(kept), maxShown)]
+	return largest[:min(len(largest), maxShown)]
 }
 
 // findFederated finds federation policies that match Holdfast's own exchanges or queues. Such a policy brings in
 // messages that failed at other sites. A consumer cannot notice that by itself, because AMQP does not show policies.
 func findFederated(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
-		for policy, names := range v.federated(f.RabbitMQ) {
+		for policy, names := range v.federatedByPolicy(f.RabbitMQ) {
 			found = append(found, Finding{
 				Severity: Warning, Subject: v.subject("policy", policy),
 				Summary:  "it federates Holdfast's own exchanges or queues",
@@ -207,8 +207,8 @@ func findFederated(f *Facts) (found []Finding) {
 	return found
 }
 
-// federated maps each federation policy to the names of Holdfast's exchanges and queues that it applies to.
-func (v *vhost) federated(s *management.Snapshot) map[string][]string {
+// federatedByPolicy maps each federation policy to the names of Holdfast's exchanges and queues that it applies to.
+func (v *vhost) federatedByPolicy(s *management.Snapshot) map[string][]string {
 	names := map[string][]string{}
 	for _, e := range s.Exchanges {
 		if e.VHost != v.name || !federates(policyDefinitionOf(e, s.Policies)) {

@@ -25,7 +25,8 @@ type FailureFacts struct {
 	Differences []string
 }
 
-// Crowded reports whether the store has outgrown SQLite, which has only one writer.
+// Crowded reports whether the store has outgrown SQLite, which has only one writer. It takes the number of stored
+// messages from the store's counters, its Books.
 func (s *FailureFacts) Crowded() bool {
 	const sqliteCapacity = 5_000_000 // messages
 	return s.SQLite && s.Books.Arrived-s.Books.Removed >= sqliteCapacity
@@ -35,14 +36,14 @@ func (s *FailureFacts) subject() string { return "failure store in " + s.Name }
 
 // failureChecks inspect a failure store.
 var failureChecks = []Check{
-	{ID: "HF140", Title: "failure store whose counters do not add up", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findUnbalanced},
+	{ID: "HF140", Title: "failure store whose counters do not add up", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findUnbalancedCounters},
 	{ID: "HF141", Title: "failure store that is stuck or behind", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findStuckStore},
 	{ID: "HF142", Title: "failed messages that wait in the failure store", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findWaitingInStore},
 	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterRunbook, Find: findOutgrownSQLite},
 }
 
-// findUnbalanced reports that the store's counters (its Books) do not add up, or disagree with its rows.
-func findUnbalanced(f *Facts) []Finding {
+// findUnbalancedCounters reports that the store's counters (its Books) do not add up, or disagree with its rows.
+func findUnbalancedCounters(f *Facts) []Finding {
 	s, books := f.Failures, f.Failures.Books
 	if books.Balanced() && len(s.Differences) == 0 {
 		return nil
@@ -86,7 +87,7 @@ func findStuckStore(f *Facts) (found []Finding) {
 			report(Warning, subject, "the failure store no longer takes its messages", "the queue still has the store's mark, which holdfast store give-back removes")
 		}
 	}
-	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(flagged, s.hasQueue)
+	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(flagged, s.drainsOrOnceDrained)
 	groupingLag := s.At.Sub(s.UnreadSince) // an unread message is stored, but has no group yet
 	switch {
 	case s.Books.Unread > 0 && groupingLag > maxGroupingLag:
@@ -114,7 +115,7 @@ func findWaitingInStore(f *Facts) (found []Finding) {
 			Remedy: []string{"holdfast groups " + textfmt.ShellWord(string(failures.Filter("").And("place", b.Place)))},
 		})
 	}
-	if s.Expiring > 0 {
+	if s.Expiring > 0 { // the messages that retention will remove within the period failures.Warning
 		found = append(found, Finding{
 			Severity: Error, Subject: s.subject(), Evidence: []string{s.Policy.String()},
 			Summary: fmt.Sprintf("retention will remove %s within %s", count(s.Expiring, "failed message"), formatAge(failures.Warning)),
@@ -139,8 +140,8 @@ func findOutgrownSQLite(f *Facts) []Finding {
 	}}
 }
 
-// hasQueue reports whether the store drains a queue of this name, or once did. s may be nil.
-func (s *FailureFacts) hasQueue(queue string) bool {
+// drainsOrOnceDrained reports whether the store drains a queue of this name, or once did. s may be nil.
+func (s *FailureFacts) drainsOrOnceDrained(queue string) bool {
 	return s != nil && slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue })
 }
 
@@ -150,8 +151,8 @@ func (s *FailureFacts) drains(queue string) bool {
 	return slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue && p.Drained })
 }
 
-// oldestStored is [Facts.oldestParked] for the failure store alone.
-func (f *Facts) oldestStored(includes func(queue string) bool) (oldest time.Duration, where string) {
+// oldestInFailureStore is [Facts.oldestParked] for the failure store alone.
+func (f *Facts) oldestInFailureStore(includes func(queue string) bool) (oldest time.Duration, where string) {
 	if s := f.Failures; s != nil {
 		for _, b := range s.Backlogs {
 			if waited := s.At.Sub(b.Oldest); includes(b.Queue) && !b.Oldest.IsZero() && waited > oldest {

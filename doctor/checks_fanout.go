@@ -7,8 +7,9 @@ import (
 )
 
 // mergeFanouts handles a dead-letter exchange that is a fanout by mistake. A fanout ignores binding keys, so each of
-// its dead-letter queues gets every failed message. found then reports waiting messages for each of those queues, which
-// hides the mistake. mergeFanouts replaces those findings with one about the exchange.
+// its dead-letter queues gets every failed message. The findings of [findWaitingFailures], in found, then report
+// waiting messages for each of those queues, which hides the mistake. mergeFanouts replaces them with one about the
+// exchange.
 func (v *vhost) mergeFanouts(found []Finding) []Finding {
 	for _, e := range v.exchanges {
 		if e.Type != "fanout" {

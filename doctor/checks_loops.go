@@ -26,15 +26,15 @@ func findLoops(f *Facts) []Finding {
 		for i := range v.queues {
 			queue := v.queues[i].Name
 			loop, has := f.Loops[Head{v.name, queue}]
-			if !has || v.isHoldfastSource(queue) { // a Holdfast consumer parks a message that keeps failing
+			if !has || v.isOrWasConsumedByHoldfast(queue) { // a Holdfast consumer parks a message that keeps failing
 				continue
 			}
 			finding := loopFinding(f, v, queue, loop)
-			known := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == finding.Subject })
-			if known < 0 {
+			earlier := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == finding.Subject })
+			if earlier < 0 {
 				found = append(found, finding)
-			} else if finding.Severity > found[known].Severity {
-				found[known] = finding
+			} else if finding.Severity > found[earlier].Severity {
+				found[earlier] = finding
 			}
 		}
 	}
@@ -58,7 +58,7 @@ func findRequeueLoops(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
 			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
-			Evidence: withOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(q.interval()), q.delta.Redelivered, q.delta.Acked)),
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(q.interval()), q.delta.Redelivered, q.delta.Acked)),
 			Notice:   "the service is busy with messages that fail, and the others are late",
 			Remedy:   slices.Concat(q.requeueRemedy(q.now), endRequeuesRemedy(retry)),
 		})
@@ -89,7 +89,7 @@ func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {
 	finding := Finding{
 		Severity: Error, Subject: v.subject("queue", queue),
 		Summary:  "its consumers get the same messages again and again, as when one makes them crash",
-		Evidence: withOwner(f, v.name, queue, truncateList(loop.Evidence)...),
+		Evidence: evidenceWithOwner(f, v.name, queue, truncateList(loop.Evidence)...),
 		Notice:   "these messages are not processed, and others may wait behind them. A restart does not help",
 		Remedy:   append(v.requeueRemedy(v.byName[queue]), consumerTimeoutAdvice),
 	}

@@ -21,8 +21,8 @@ var nodeChecks = []Check{
 	{ID: "HF042", Title: "connection that RabbitMQ blocks without a visible alarm", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findBlockedConnections},
 	{ID: "HF043", Title: "one connection for consuming and publishing", Needs: SourceRabbitMQ, Runbook: confirmRunbook, Find: findSharedConnections},
 	{ID: "HF044", Title: "node that is down or cut off from others", Needs: SourceRabbitMQ, Runbook: brokerRunbook, Find: findCutOffNodes},
-	{ID: "HF046", Title: "broker's clock that differs from this machine's", Needs: SourceRabbitMQ, Runbook: orderRunbook, Find: findBrokerClock},
-	{ID: "HF048", Title: "clients that connect again and again", Needs: SourceRabbitMQ, Runbook: crashRunbook, Find: findChurn},
+	{ID: "HF046", Title: "broker's clock that differs from this machine's", Needs: SourceRabbitMQ, Runbook: orderRunbook, Find: findBrokerClockSkew},
+	{ID: "HF048", Title: "clients that connect again and again", Needs: SourceRabbitMQ, Runbook: crashRunbook, Find: findConnectionChurn},
 }
 
 // findDelayedOnOneNode finds exchanges of the delayed-message plugin, which does not replicate the messages that it
@@ -82,8 +82,8 @@ func (f *Facts) downNodeOf(q *management.Queue) *management.Node {
 	return nil
 }
 
-// downQueues returns the subjects of the queues that are down. See [Check].Flow.
-func (f *Facts) downQueues() map[string]bool {
+// downQueueSubjects returns the [Finding].Subject of each queue that is down. See [Check].Flow.
+func (f *Facts) downQueueSubjects() map[string]bool {
 	all := map[string]bool{}
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
@@ -95,6 +95,7 @@ func (f *Facts) downQueues() map[string]bool {
 	return all
 }
 
+// findSingleMemberQueues finds quorum queues that are not replicated, although the cluster has several nodes.
 func findSingleMemberQueues(f *Facts) (found []Finding) {
 	if len(f.RabbitMQ.Nodes) < 2 {
 		return nil
@@ -119,11 +120,12 @@ func findSingleMemberQueues(f *Facts) (found []Finding) {
 // churnThreshold is how many new connections a second are worth a remark.
 const churnThreshold = 3
 
-// findChurn reports that clients keep opening new connections.
-func findChurn(f *Facts) []Finding {
+// findConnectionChurn reports that clients keep opening new connections.
+func findConnectionChurn(f *Facts) []Finding {
 	if !f.canCompare() {
 		return nil
 	}
+	// Overview.Connections is a running total of the connections that were opened, and not the number that are open.
 	opened := f.RabbitMQ.Overview.Connections - f.Before.Overview.Connections
 	if float64(opened) < churnThreshold*f.traffic().interval().Seconds() {
 		return nil
@@ -186,7 +188,8 @@ func (f *Facts) queuesOn(node string) (queues []Head) {
 	return queues
 }
 
-// queuesDownWith are the queues that are down because a node is.
+// queuesDownWith returns the subjects of the queues that are down because node has stopped. A queue with several
+// stopped nodes counts for the first of them.
 func (f *Facts) queuesDownWith(node string) (subjects []string) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
@@ -200,9 +203,9 @@ func (f *Facts) queuesDownWith(node string) (subjects []string) {
 	return subjects
 }
 
-// findBrokerClock reports that the broker's clock differs from this machine's. It allows half a round trip more than
-// the limit, because we do not know when during the call the broker read its clock.
-func findBrokerClock(f *Facts) []Finding {
+// findBrokerClockSkew reports that the broker's clock differs from this machine's. It allows half a round trip more
+// than the limit, because we do not know when during the call the broker read its clock.
+func findBrokerClockSkew(f *Facts) []Finding {
 	skew, known := f.brokerSkew()
 	if !known || skew.Abs() <= f.Limits.WithDefaults().ClockSkew+f.RabbitMQ.RoundTrip/2 {
 		return nil

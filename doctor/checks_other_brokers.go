@@ -58,7 +58,7 @@ var brokerChecks = []Check{
 	},
 	{
 		ID: "HF131", Title: "queue that is full", Needs: SourceBroker, Runbook: deadLetterRunbook,
-		Find: perSource(findFullSource),
+		Find: perSource(findLimitsReached),
 	},
 	{
 		ID: "HF132", Title: "messages that expire before a consumer gets them", Needs: SourceBroker, Runbook: crashRunbook,
@@ -66,7 +66,7 @@ var brokerChecks = []Check{
 	},
 	{
 		ID: "HF133", Title: "queue that the broker deletes when nobody consumes it", Needs: SourceBroker, Runbook: crashRunbook,
-		Find: perSource(findExpiringSource),
+		Find: perSource(findQueueDeletedWhenIdle),
 	},
 	{
 		ID: "HF134", Title: "broker that reports a problem", Needs: SourceBroker, Runbook: brokerRunbook,
@@ -90,7 +90,7 @@ var brokerChecks = []Check{
 	},
 	{
 		ID: "HF139", Title: "SQS queue that a failing message cannot leave", Needs: SourceBroker, Runbook: poisonRunbook,
-		Find: perSource(findNoWayOut),
+		Find: perSource(findMissingRedrivePolicy),
 	},
 }
 
@@ -124,8 +124,8 @@ func findUnusableQueues(f *Facts) (found []Finding) {
 // findBrokerProblems passes on the problems of the whole broker that the driver has seen. Each reads "subject:
 // summary".
 func findBrokerProblems(f *Facts) (found []Finding) {
-	for _, text := range f.Broker.Survey.Trouble {
-		subject, summary, _ := strings.Cut(text, ": ")
+	for _, problem := range f.Broker.Survey.Trouble {
+		subject, summary, _ := strings.Cut(problem, ": ")
 		found = append(found, Finding{
 			Severity: Warning, Subject: subject, Summary: cmp.Or(summary, "the broker reports a problem"),
 			Evidence: []string{"reported by " + f.Broker.Product},

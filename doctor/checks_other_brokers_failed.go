@@ -16,7 +16,8 @@ import (
 
 // These checks follow a failing message on a broker other than RabbitMQ. A Holdfast consumer parks it in a separate
 // queue, where it waits for a person, or holds it through an outage. The broker may also give it up at its own delivery
-// limit (NativeLimit), and move it to a dead-letter queue. See [broker.SourceSurvey] for the facts.
+// limit (NativeLimit), and move it to a dead-letter queue. A [broker.SourceSurvey] is what the broker's admin API says
+// about one work queue. Its OtherClient is true if the driver knows that Holdfast does not consume the queue.
 
 // findStranded finds messages that the broker still stores but will not deliver again, as JetStream does after a
 // consumer's delivery limit.
@@ -30,8 +31,7 @@ func findStranded(f *Facts, s *broker.SourceSurvey) *Finding {
 		evidence = append(evidence, fmt.Sprintf("the broker stops after %d deliveries", s.NativeLimit))
 	}
 	remedy := []string{"See those that can be found, and then replay or discard them:", listParkedCommand(f, s)}
-	// Only the JetStream driver reports stranded messages, and it names a queue STREAM/CONSUMER. OtherClient means that
-	// the service does not use Holdfast.
+	// Only the JetStream driver reports stranded messages, and it names a queue STREAM/CONSUMER.
 	if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok && !s.OtherClient {
 		remedy = append(remedy,
 			"Remove the limit, so that no more follow. It does not bring these back.",
@@ -47,7 +47,8 @@ func findStranded(f *Facts, s *broker.SourceSurvey) *Finding {
 	}
 }
 
-// findLostDeadLetters finds a delivery limit whose dead-letter queue is missing or unusable.
+// findLostDeadLetters finds a delivery limit whose dead-letter queue, s.Dead, is missing or unusable. s.DeadErr says
+// what is wrong with that queue.
 func findLostDeadLetters(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if s.DeadErr == nil {
 		return nil
@@ -65,7 +66,8 @@ func findLostDeadLetters(_ *Facts, s *broker.SourceSurvey) *Finding {
 	}
 }
 
-// findShortLivedDeadLetters finds rules of the broker that delete messages from the dead-letter queue.
+// findShortLivedDeadLetters finds rules of the broker that delete messages from the dead-letter queue. s.DeadBounds
+// describes each such rule in words.
 func findShortLivedDeadLetters(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if len(s.DeadBounds) == 0 {
 		return nil
@@ -83,10 +85,10 @@ func findShortLivedDeadLetters(_ *Facts, s *broker.SourceSurvey) *Finding {
 // made all its attempts and parked it.
 func findLowDeliveryLimit(f *Facts, s *broker.SourceSurvey) *Finding {
 	attempts := (holdfast.Policy{}).Attempts()
-	whose := "the default backoff schedule"
+	schedule := "the default backoff schedule"
 	if f.Service != nil && len(f.Service.Rungs) > 0 {
 		attempts = len(f.Service.Rungs) + 1 // Rungs are the delays: one attempt comes first, and one after each
-		whose = "the service's backoff schedule"
+		schedule = "the service's backoff schedule"
 	}
 	// On these brokers, a Holdfast consumer keeps a message from reaching the limit. It replaces the message with a
 	// fresh copy, or lets it wait in memory.
@@ -97,7 +99,7 @@ func findLowDeliveryLimit(f *Facts, s *broker.SourceSurvey) *Finding {
 	}
 	return &Finding{
 		Severity: Warning, Summary: fmt.Sprintf("the broker removes a message after %d deliveries, and the service needs %d attempts", s.NativeLimit, attempts),
-		Evidence: []string{fmt.Sprintf("limit %d, to %s; %d attempts by %s", s.NativeLimit, cmp.Or(s.Dead, "nowhere"), attempts, whose)},
+		Evidence: []string{fmt.Sprintf("limit %d, to %s; %d attempts by %s", s.NativeLimit, cmp.Or(s.Dead, "nowhere"), attempts, schedule)},
 		Notice:   "messages are dead-lettered or lost, instead of being parked with a reason",
 		Remedy:   []string{"Raise the broker's limit well above the attempts: releases and crashes count, too.", "Or give the service a shorter backoff schedule."},
 		Limits:   "the default backoff schedule is assumed unless you pass --backoff",
@@ -120,11 +122,11 @@ func findNowhereToPark(_ *Facts, s *broker.SourceSurvey) *Finding {
 
 // findRulesThatDeleteParked finds limits of age, size or number that delete parked or held messages.
 func findRulesThatDeleteParked(f *Facts) (found []Finding) {
-	for _, same := range groupByParkedBounds(f.Broker.Survey.Sources) {
-		first := same[0]
+	for _, group := range groupByParkedBounds(f.Broker.Survey.Sources) {
+		first := group[0]
 		evidence := first.ParkedBounds
-		if len(same) > 1 {
-			evidence = append(slices.Clone(evidence), fmt.Sprintf("%d queues have this problem", len(same)))
+		if len(group) > 1 {
+			evidence = append(slices.Clone(evidence), fmt.Sprintf("%d queues have this problem", len(group)))
 		}
 		found = append(found, Finding{
 			Severity: Error, Subject: sourceSubject(first), Summary: "the broker can delete messages that must be kept",
@@ -158,6 +160,7 @@ func groupByParkedBounds(sources []broker.SourceSurvey) (groups [][]*broker.Sour
 	return groups
 }
 
+// findExpiringParked finds a queue whose oldest parked message the broker will delete within [parkedExpiryWarning].
 func findExpiringParked(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if !parkedExpiresSoon(s) {
 		return nil
@@ -215,9 +218,9 @@ func findOtherClientsDeadLetters(f *Facts) (found []Finding) {
 	return found
 }
 
-// findNoWayOut finds an SQS queue that has no redrive policy, and that Holdfast does not consume. For an empty queue
-// that is only a remark, because its first consumer may yet be Holdfast's, which needs no redrive policy.
-func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
+// findMissingRedrivePolicy finds an SQS queue that has no redrive policy, and that Holdfast does not consume. For an
+// empty queue that is only a remark, because its first consumer may yet be Holdfast's, which needs no redrive policy.
+func findMissingRedrivePolicy(f *Facts, s *broker.SourceSurvey) *Finding {
 	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient {
 		return nil
 	}
@@ -226,7 +229,7 @@ func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
 		return nil
 	}
 	severity := Warning
-	if s.Ready+s.Unsettled == 0 {
+	if s.Ready+s.Unsettled == 0 { // no message waits, and none is in flight
 		severity = Info
 	}
 	finding := &Finding{

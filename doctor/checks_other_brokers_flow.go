@@ -11,7 +11,8 @@ import (
 // These checks find queues whose messages do not get processed, on a broker other than RabbitMQ. The driver has done
 // the observing, and mostly the wording too: see [broker.SourceSurvey]. A check returns nil for a healthy queue.
 
-// findStoppedQueue finds a queue from which the broker delivers nothing, as when somebody has paused it.
+// findStoppedQueue finds a queue from which the broker delivers nothing, as when somebody has paused it. s.Stopped says
+// why in words, and is empty for a queue that delivers.
 func findStoppedQueue(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if s.Stopped == "" {
 		return nil
@@ -59,8 +60,9 @@ func findNoConsumer(_ *Facts, s *broker.SourceSurvey) *Finding {
 // whyMembersLeave names the two causes for which consumers leave a group. Kafka cannot tell them apart.
 const whyMembersLeave = "Members leave if they crash, or if a batch outlasts max.poll.interval.ms. The service's log says which."
 
-// findFullSource reports limits of the broker that delete unread messages or refuse new ones, now or soon.
-func findFullSource(_ *Facts, s *broker.SourceSurvey) *Finding {
+// findLimitsReached reports limits of the broker that delete unread messages or refuse new ones, now or soon. s.Risks
+// describes each of them.
+func findLimitsReached(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if len(s.Risks) == 0 {
 		return nil
 	}
@@ -86,8 +88,8 @@ func findExpiringBacklog(_ *Facts, s *broker.SourceSurvey) *Finding {
 	}
 }
 
-// findExpiringSource finds a queue that the broker would delete during an ordinary downtime of its service.
-func findExpiringSource(_ *Facts, s *broker.SourceSurvey) *Finding {
+// findQueueDeletedWhenIdle finds a queue that the broker would delete during an ordinary downtime of its service.
+func findQueueDeletedWhenIdle(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if s.Expires == 0 || s.Expires >= longestNormalDowntime {
 		return nil
 	}
@@ -126,7 +128,7 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 		},
 		Limits: "the doctor watches for a few seconds: a consumer that is far behind and commits rarely looks the same",
 	}
-	if s.Left+s.Joined > 0 {
+	if s.Left+s.Joined > 0 { // the members of the consumer group changed while the doctor watched
 		churn := fmt.Sprintf("in %v, %s left the group and %d joined", roundSeconds(s.Watched), count(int64(s.Left), "member"), s.Joined)
 		finding.Evidence = append(slices.Clone(finding.Evidence), churn)
 	}
@@ -134,8 +136,8 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 }
 
 // standingPartitions returns [Report.Standing]. It lists the partitions that have not moved, but for too short a time
-// to call them stuck. It also lists those whose records wait behind an open transaction. That is not a fault, because a
-// healthy producer has open transactions too.
+// to call them stuck (Standing). It also lists those whose records wait behind an open transaction (Blocked). That is
+// not a fault, because a healthy producer has open transactions too.
 func (b *BrokerFacts) standingPartitions() (all []string) {
 	for i := range b.Survey.Sources {
 		s := &b.Survey.Sources[i]
@@ -163,6 +165,8 @@ func findUnreadRetries(_ *Facts, s *broker.SourceSurvey) *Finding {
 	}
 }
 
+// findEndlessRedeliveries finds a queue whose messages are redelivered without a limit. s.Looping has the driver's
+// evidence for that.
 func findEndlessRedeliveries(_ *Facts, s *broker.SourceSurvey) *Finding {
 	if s.Looping == "" {
 		return nil

@@ -105,7 +105,7 @@ func findMissingRelay(f *Facts) []Finding {
 		}
 	}
 	for _, r := range f.Store.Outbox.Relays {
-		if f.sinceSeen(r) < maxRelaySilence {
+		if f.sinceHeartbeat(r) < maxRelaySilence {
 			return nil
 		}
 	}
@@ -121,7 +121,8 @@ func findMissingRelay(f *Facts) []Finding {
 	}}
 }
 
-// findOpenTransactions finds transactions that wrote to the outbox long ago, and have not ended.
+// findOpenTransactions finds transactions that wrote to the outbox long ago, and have not ended. The store lists open
+// transactions as Blockers, because their rows cannot be published before they commit.
 func findOpenTransactions(f *Facts) (found []Finding) {
 	for _, tx := range f.Store.Outbox.Blockers {
 		if tx.Age < f.Limits.WithDefaults().OutboxAge {
@@ -165,9 +166,9 @@ func preparedTransactionFinding(f *Facts, tx store.Blocker) Finding {
 
 // findUnusableDestinations finds destinations whose rows wait until somebody fixes something on the broker.
 func findUnusableDestinations(f *Facts) (found []Finding) {
-	for _, waiting := range f.Store.Outbox.Waiting(f.storeNow()) {
+	for _, waiting := range f.Store.Outbox.Waiting(f.outboxReadAt()) {
 		remedy := destinationRemedies[waiting.State]
-		if remedy == "" || mayBeTransient(waiting, f.storeNow()) {
+		if remedy == "" || mayBeTransient(waiting, f.outboxReadAt()) {
 			continue
 		}
 		found = append(found, Finding{
@@ -218,7 +219,7 @@ func (f *Facts) relayEvidence() (lines []string) {
 				lanes++
 			}
 		}
-		lines = append(lines, fmt.Sprintf("relay %q with %d lanes, seen %s ago", r.Name, lanes, f.sinceSeen(r).Round(time.Second)))
+		lines = append(lines, fmt.Sprintf("relay %q with %d lanes, seen %s ago", r.Name, lanes, f.sinceHeartbeat(r).Round(time.Second)))
 	}
 	if len(lines) == 0 {
 		lines = append(lines, "no relay has ever run, or all were stopped")
@@ -226,12 +227,12 @@ func (f *Facts) relayEvidence() (lines []string) {
 	return lines
 }
 
-// storeNow returns when the outbox was read. [Facts].Now can be minutes later, because inspecting a broker can take
+// outboxReadAt returns when the outbox was read. [Facts].Now can be minutes later, because inspecting a broker can take
 // that long.
-func (f *Facts) storeNow() time.Time { return cmp.Or(f.Store.At, f.Now) }
+func (f *Facts) outboxReadAt() time.Time { return cmp.Or(f.Store.At, f.Now) }
 
-// sinceSeen is the time since a relay's last heartbeat, by the database's clock, which timestamps the
+// sinceHeartbeat is the time since a relay's last heartbeat, by the database's clock, which timestamps the
 // heartbeats.
-func (f *Facts) sinceSeen(r store.Relay) time.Duration {
-	return max(f.storeNow().Add(f.Store.Clock).Sub(r.SeenAt), 0)
+func (f *Facts) sinceHeartbeat(r store.Relay) time.Duration {
+	return max(f.outboxReadAt().Add(f.Store.Clock).Sub(r.SeenAt), 0)
 }

@@ -53,11 +53,11 @@ var storeChecks = []Check{
 	},
 	{
 		ID: "HF115", Title: "messages that were set aside long ago", Needs: SourceStore, Runbook: orderRunbook,
-		Find: findOldAsides,
+		Find: findOldSetAsideMessages,
 	},
 	{
 		ID: "HF116", Title: "clock of the database that is wrong", Needs: SourceStore, Runbook: orderRunbook,
-		Find: findDatabaseClock,
+		Find: findDatabaseClockSkew,
 	},
 }
 
@@ -82,13 +82,13 @@ func findUnusableTables(f *Facts) []Finding {
 // record of that message has been pruned, the inbox cannot recognise a replay as a duplicate.
 func findForgetfulInboxes(f *Facts) (found []Finding) {
 	for _, inbox := range f.Store.Inboxes {
-		oldest, where := f.oldestParked(func(queue string) bool { return f.usesInbox(queue, inbox.Consumer) })
-		if inbox.Count == 0 || inbox.Oldest >= oldest {
+		parkedAge, where := f.oldestParked(func(queue string) bool { return f.usesInbox(queue, inbox.Consumer) })
+		if inbox.Count == 0 || inbox.Oldest >= parkedAge {
 			continue
 		}
 		found = append(found, Finding{
 			Severity: Warning, Subject: fmt.Sprintf("inbox of %q", inbox.Consumer),
-			Summary:  fmt.Sprintf("it remembers %s, and a parked message is %s old: a replay can apply it twice", formatAge(inbox.Oldest), formatAge(oldest)),
+			Summary:  fmt.Sprintf("it remembers %s, and a parked message is %s old: a replay can apply it twice", formatAge(inbox.Oldest), formatAge(parkedAge)),
 			Evidence: []string{fmt.Sprintf("the oldest record is from %s ago", inbox.Oldest.Round(time.Second)), fmt.Sprintf("the oldest parked message is in %s", where)},
 			Notice:   "after a replay, something is done twice",
 			Remedy:   []string{"Prune it with inbox.KeepPruned or holdfast inbox prune, which keep what a parked message can need.", "Check older messages before you replay them."},
@@ -101,8 +101,8 @@ func findForgetfulInboxes(f *Facts) (found []Finding) {
 // findUnpruned finds published outbox rows and inbox records that should have been removed by now. An inbox may keep
 // its records for longer while a message that may need them is parked or set aside.
 func findUnpruned(f *Facts) (found []Finding) {
-	limit := f.Limits.WithDefaults().Kept
-	if oldest := f.Store.Outbox.OldestPublished; oldest > limit {
+	maxAge := f.Limits.WithDefaults().Kept
+	if oldest := f.Store.Outbox.OldestPublished; oldest > maxAge {
 		found = append(found, Finding{
 			Severity: Warning, Subject: "published rows of " + f.Store.Name,
 			Summary:  fmt.Sprintf("the oldest was published %s ago and is still there", formatAge(oldest)),
@@ -112,19 +112,19 @@ func findUnpruned(f *Facts) (found []Finding) {
 			Limits:   "somebody may keep them on purpose (holdfast relay --keep)",
 		})
 	}
-	if len(f.storedElsewhere()) > 0 {
+	if len(f.queuesInUnreadStore()) > 0 {
 		// Parked messages were moved into a database that we have not read. They may be of any age, and need the records.
 		return found
 	}
-	parked, where := f.oldestParked(func(string) bool { return true })
+	parkedAge, where := f.oldestParked(func(string) bool { return true })
 	for _, inbox := range f.Store.Inboxes {
-		longestWait := parked
+		longestWait := parkedAge
 		for _, asides := range f.Store.Asides {
 			if asides.Consumer == inbox.Consumer {
 				longestWait = max(longestWait, asides.Oldest)
 			}
 		}
-		if inbox.Oldest <= limit+longestWait {
+		if inbox.Oldest <= maxAge+longestWait {
 			continue
 		}
 		found = append(found, Finding{
@@ -139,9 +139,9 @@ func findUnpruned(f *Facts) (found []Finding) {
 	return found
 }
 
-// findOldAsides finds messages that were set aside long ago. A handler sets a message aside in the database if it
-// cannot be applied yet, as when it has overtaken an earlier one.
-func findOldAsides(f *Facts) (found []Finding) {
+// findOldSetAsideMessages finds messages that were set aside long ago. A handler sets a message aside in the database
+// if it cannot be applied yet, as when it has overtaken an earlier one.
+func findOldSetAsideMessages(f *Facts) (found []Finding) {
 	for _, group := range f.Store.Asides {
 		if group.Oldest < f.Limits.WithDefaults().ParkedAge {
 			continue
@@ -157,8 +157,8 @@ func findOldAsides(f *Facts) (found []Finding) {
 	return found
 }
 
-// findDatabaseClock reports that the database's clock differs from this machine's.
-func findDatabaseClock(f *Facts) []Finding {
+// findDatabaseClockSkew reports that the database's clock differs from this machine's.
+func findDatabaseClockSkew(f *Facts) []Finding {
 	limit := f.Limits.WithDefaults().ClockSkew
 	if !f.Store.Known || f.Store.Clock.Abs() <= limit {
 		return nil
@@ -181,7 +181,7 @@ func findDatabaseClock(f *Facts) []Finding {
 // or in the failure store, a database of failed messages. It considers only messages whose work queue passes the filter
 // includes. Both results are zero if there is no such message whose age is known.
 func (f *Facts) oldestParked(includes func(queue string) bool) (oldest time.Duration, where string) {
-	oldest, where = f.oldestStored(includes)
+	oldest, where = f.oldestInFailureStore(includes)
 	if f.Broker != nil {
 		for i := range f.Broker.Survey.Sources {
 			if s := &f.Broker.Survey.Sources[i]; includes(s.Queue) && s.Parked > 0 && s.ParkedOldest > oldest {

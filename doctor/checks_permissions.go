@@ -19,8 +19,8 @@ func findMissingConsumerGrants(f *Facts) []Finding {
 	if f.RabbitMQ == nil || len(f.RabbitMQ.Permissions) == 0 || s.User == "" {
 		return nil
 	}
-	g, _ := f.grantsOf(s.User, s.VHost) // a user without permissions lacks every grant
-	evidence := g.missing(s.needs())
+	granted, _ := f.permissionsOf(s.User, s.VHost) // a user without permissions lacks every grant
+	evidence := granted.describeMissing(s.neededGrants())
 	if len(evidence) == 0 {
 		return nil
 	}
@@ -28,9 +28,9 @@ func findMissingConsumerGrants(f *Facts) []Finding {
 	return []Finding{{
 		Severity: Error, Subject: fmt.Sprintf("user %q", s.User),
 		Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse the consumer with 403", count(missing, "grant")),
-		Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])),
+		Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", granted[configure], granted[write], granted[read])),
 		Notice:   "the service does not start, or cannot delay, hold or park its first failing message",
-		Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissionsCommand(s.User, s.VHost, g), "docs/brokers/permissions.md has the whole list."},
+		Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissionsCommand(s.User, s.VHost, granted), "docs/brokers/permissions.md has the whole list."},
 		Limits:   "the doctor relies on --queue, --namespace and --backoff",
 	}}
 }
@@ -42,20 +42,20 @@ func findForbiddenDefaultExchange(f *Facts) (found []Finding) {
 	if f.RabbitMQ == nil || len(f.RabbitMQ.Permissions) == 0 || s.User == "" {
 		return nil
 	}
-	g, ok := f.grantsOf(s.User, s.VHost)
+	granted, hasGrants := f.permissionsOf(s.User, s.VHost)
 	v := f.vhost(s.VHost)
-	if !ok || v == nil || g.allow(write, "") { // "" is the default exchange
+	if !hasGrants || v == nil || granted.allow(write, "") { // "" is the default exchange
 		return nil
 	}
 	for _, q := range v.queues {
 		exchange, deadLetters := v.index.Queue(q.Name).DeadLetter()
-		if !deadLetters || exchange != "" || !g.allow(configure, q.Name) {
+		if !deadLetters || exchange != "" || !granted.allow(configure, q.Name) {
 			continue
 		}
 		found = append(found, Finding{
 			Severity: Warning, Subject: v.subject("queue", q.Name),
 			Summary:  fmt.Sprintf("it dead-letters through the default exchange, which %q may not use: RabbitMQ will refuse its next declaration with 403", s.User),
-			Evidence: []string{`x-dead-letter-exchange ""; its resource is "amq.default"`, fmt.Sprintf("write of %q: %q", s.User, g[write])},
+			Evidence: []string{`x-dead-letter-exchange ""; its resource is "amq.default"`, fmt.Sprintf("write of %q: %q", s.User, granted[write])},
 			Notice:   "the service that declares it does not start after its next deploy",
 			Remedy:   []string{"Dead-letter to an exchange with the service's own prefix.", `Or grant write on "amq.default".`},
 		})
@@ -70,7 +70,7 @@ func findMissingManifestGrants(f *Facts) (found []Finding) {
 	}
 	for _, m := range f.Manifests {
 		for _, v := range f.vhosts() {
-			if m.User != "" && f.declaredIn(m, v) {
+			if m.User != "" && f.manifestAppliesTo(m, v) {
 				found = append(found, f.missingGrantFindings(m, v)...)
 			}
 		}
@@ -80,25 +80,25 @@ func findMissingManifestGrants(f *Facts) (found []Finding) {
 
 // missingGrantFindings returns a finding if the user of manifest m lacks a permission that the manifest needs in v.
 func (f *Facts) missingGrantFindings(m topology.Manifest, v *vhost) []Finding {
-	g, hasGrants := f.grantsOf(m.User, v.name)
-	evidence := append(g.missing(m.Needs()), f.topicRefusals(m, v)...)
+	granted, hasGrants := f.permissionsOf(m.User, v.name)
+	evidence := append(granted.describeMissing(m.Needs()), f.topicRefusals(m, v)...)
 	if len(evidence) == 0 {
 		return nil
 	}
 	missing := count(int64(len(evidence)), "grant")
-	has := fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])
+	grantedText := fmt.Sprintf("it has configure %q, write %q, read %q", granted[configure], granted[write], granted[read])
 	if !hasGrants {
-		has = fmt.Sprintf("there is no such user in virtual host %q, or it has no permission there", v.name)
+		grantedText = fmt.Sprintf("there is no such user in virtual host %q, or it has no permission there", v.name)
 	}
 	return []Finding{{
 		Severity: Error, Subject: fmt.Sprintf("service %q", m.Service),
 		Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse its user %q with 403", missing, m.User),
-		Evidence: append(truncateList(evidence), has),
+		Evidence: append(truncateList(evidence), grantedText),
 		Notice:   "the service does not start, or it uses names that are not in its manifest",
 		Remedy: []string{
 			"Often the name is wrong, and not the permission. See what is there, and correct the manifest:",
 			"holdfast topology export --service " + textfmt.ShellWord(m.Service) + " --vhost " + textfmt.ShellWord(v.name),
-			"Or grant what is listed, with wider patterns than these:", setPermissionsCommand(m.User, v.name, g),
+			"Or grant what is listed, with wider patterns than these:", setPermissionsCommand(m.User, v.name, granted),
 		},
 		Limits: "a passive declaration needs less; keys with wildcards are not compared with topic permissions",
 	}}
@@ -125,8 +125,8 @@ func (f *Facts) topicRefusals(m topology.Manifest, v *vhost) (lines []string) {
 	return lines
 }
 
-// keyAllowed reports whether the pattern of a topic permission allows a key. If Go cannot compile the pattern, the key
-// counts as allowed.
+// keyAllowed reports whether the pattern of a topic permission allows a key. An empty pattern allows none. If Go cannot
+// compile the pattern, the key counts as allowed.
 func keyAllowed(pattern, key string) bool {
 	if pattern == "" {
 		return false

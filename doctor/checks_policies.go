@@ -23,7 +23,7 @@ import (
 // messages.
 func findDeletingRules(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
-		found = append(found, f.findOtherDeletingPolicies(v)...)
+		found = append(found, f.findPlannedAndDeadLetterDeletions(v)...)
 		for i := range v.queues {
 			q := &v.queues[i]
 			rules := v.deletingRules(q)
@@ -112,7 +112,7 @@ func newDeletingRule(q *management.Queue, effect, argument string, n int64) dele
 	if own, isArgument := q.Arguments.Number(argument); isArgument && own == n {
 		return deletingRule{text: text + "its own argument"}
 	}
-	if asked, set := q.Effective.Number(strings.TrimPrefix(argument, "x-")); !set || asked != n {
+	if policyValue, set := q.Effective.Number(strings.TrimPrefix(argument, "x-")); !set || policyValue != n {
 		return deletingRule{text: text + "RabbitMQ's default"}
 	}
 	return deletingRule{text: text + fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator)), byPolicy: true}
@@ -135,11 +135,12 @@ func (v *vhost) deletingRemedy(q *management.Queue, rules []deletingRule) (remed
 	return remedy
 }
 
-// findOtherDeletingPolicies finds policies that delete messages from two more kinds of queue: those that Holdfast has
-// yet to declare, and the dead-letter queues of other libraries. A dead-letter queue counts only if it shares the
-// policy with a work queue, because a limit for dead letters alone was set on purpose.
-func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
-	add := func(q *management.Queue, severity Severity, summary string) {
+// findPlannedAndDeadLetterDeletions finds policies that delete messages from two more kinds of queue: those that
+// Holdfast has yet to declare, and the dead-letter queues of other libraries. A dead-letter queue counts only if it
+// shares the policy with a work queue, because a limit for dead letters alone was set on purpose.
+func (f *Facts) findPlannedAndDeadLetterDeletions(v *vhost) (found []Finding) {
+	// policies.Removals says in words when RabbitMQ removes a queue's messages, and is empty if it does not.
+	reportIfDeleting := func(q *management.Queue, severity Severity, summary string) {
 		if when := policies.Removals(q); when != "" {
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary, Evidence: []string{"it removes them " + when},
@@ -153,19 +154,19 @@ func (f *Facts) findOtherDeletingPolicies(v *vhost) (found []Finding) {
 	}
 	planned, _ := f.plannedQueues(v) // policyBlindSpots reports the error
 	for i := range planned {
-		add(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
+		reportIfDeleting(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
 	}
 	for _, q := range v.queues {
 		if v.roles[q.Name] == RoleDead && policyRemovesMessages(&q) && v.sharesPolicyWithWorkQueue(&q) {
-			add(&q, Warning, "a policy for work queues also deletes the dead letters in this queue")
+			reportIfDeleting(&q, Warning, "a policy for work queues also deletes the dead letters in this queue")
 		}
 	}
 	return found
 }
 
-// plannedQueues returns the queues that the service's consumer will declare and that do not exist yet, apart from delay
-// queues. Each has the policies that it will get, so that a harmful one is found before it deletes anything. patternErr
-// is set if the pattern of a policy could not be evaluated.
+// plannedQueues returns the queues that a Holdfast consumer with the settings in [Facts].Service will declare and that
+// do not exist yet, apart from delay queues. Each has the policies that it will get, so that a harmful one is found
+// before it deletes anything. patternErr is set if the pattern of a policy could not be evaluated.
 func (f *Facts) plannedQueues(v *vhost) (queues []management.Queue, patternErr error) {
 	if f.Service == nil || f.Service.VHost != v.name {
 		return nil, nil

@@ -68,7 +68,7 @@ func findUnloadedRules(f *Facts) (found []Finding) {
 
 func findUnevaluatedRules(f *Facts) (found []Finding) {
 	for _, r := range f.Prometheus.Rules {
-		if _, ours := shippedRule(r.Name); !ours {
+		if _, isShipped := shippedRule(r.Name); !isShipped {
 			continue
 		}
 		summary, evidence := evaluationProblem(f.Now, r)
@@ -92,14 +92,14 @@ func findUnevaluatedRules(f *Facts) (found []Finding) {
 // findChangedRules finds loaded rules whose expression differs from that of the shipped rule with the same name.
 func findChangedRules(f *Facts) (found []Finding) {
 	for _, loaded := range f.Prometheus.Rules {
-		r, ours := shippedRule(loaded.Name)
-		if !ours || stripSpaces(loaded.Query) == stripSpaces(r.Expr) {
+		shipped, isShipped := shippedRule(loaded.Name)
+		if !isShipped || stripSpaces(loaded.Query) == stripSpaces(shipped.Expr) {
 			continue
 		}
 		found = append(found, Finding{
-			Severity: Warning, Subject: fmt.Sprintf("alert rule %q", r.Name),
+			Severity: Warning, Subject: fmt.Sprintf("alert rule %q", shipped.Name),
 			Summary:  "Prometheus has loaded a different expression from the one in this version",
-			Evidence: []string{"loaded: " + loaded.Query, "shipped: " + r.Expr},
+			Evidence: []string{"loaded: " + loaded.Query, "shipped: " + shipped.Expr},
 			Notice:   "the alert can come late, too often or never",
 			Remedy: []string{
 				"holdfast rules > holdfast.yml",
@@ -163,9 +163,9 @@ func (p *PrometheusFacts) reloadCommand() string {
 // scrapesServices reports whether Prometheus gets the metrics of a Holdfast consumer or outbox relay. If not, it needs
 // only the rules about the broker.
 func (p *PrometheusFacts) scrapesServices() bool {
-	_, consumers := p.Labels["holdfast_attached"]
-	_, relays := p.Labels["holdfast_relay_up"]
-	return consumers || relays
+	_, hasConsumerMetric := p.Labels["holdfast_attached"]
+	_, hasRelayMetric := p.Labels["holdfast_relay_up"]
+	return hasConsumerMetric || hasRelayMetric
 }
 
 // noRuleLoaded returns the finding for a Prometheus that has none of the shipped rules. That has one cause, so it
@@ -199,15 +199,15 @@ const maxMissedEvaluations = 3
 
 // evaluationProblem says why a loaded rule is not being evaluated. summary is empty if all is well.
 func evaluationProblem(now time.Time, r Rule) (summary string, evidence []string) {
-	late := now.Sub(r.Evaluated)
+	sinceEvaluation := now.Sub(r.Evaluated)
 	switch {
 	case r.Health == "err":
 		return "Prometheus cannot evaluate it", []string{r.LastError}
 	case r.Evaluated.IsZero():
 		return "Prometheus has never evaluated it", []string{fmt.Sprintf("its health is %q; group %q is evaluated every %v", r.Health, r.Group, r.Interval)}
-	case late > maxMissedEvaluations*r.Interval && r.Interval > 0:
+	case sinceEvaluation > maxMissedEvaluations*r.Interval && r.Interval > 0:
 		return "Prometheus no longer evaluates it", []string{
-			fmt.Sprintf("last evaluated %v ago", late.Round(time.Second)),
+			fmt.Sprintf("last evaluated %v ago", sinceEvaluation.Round(time.Second)),
 			fmt.Sprintf("group %q should be evaluated every %v", r.Group, r.Interval),
 		}
 	}

@@ -37,7 +37,7 @@ func findMissingMetrics(f *Facts) (found []Finding) {
 // the tables or the settings, because their absence proves nothing.
 var expectedMetrics = []struct {
 	marker  string // a metric that shows that such a process is scraped
-	whose   string // the kind of process, for the evidence
+	process string // the kind of process, for the evidence
 	remedy  string
 	metrics []string
 }{
@@ -81,7 +81,7 @@ func missingMetricFinding(p *PrometheusFacts, metric string) (_ Finding, isRequi
 		return Finding{
 			Severity: Error, Subject: fmt.Sprintf("metric %q", metric),
 			Summary:  "alert rules need it, and Prometheus has not received it for an hour",
-			Evidence: []string{fmt.Sprintf("Prometheus gets %s of %s, and not %s", expected.marker, expected.whose, metric)},
+			Evidence: []string{fmt.Sprintf("Prometheus gets %s of %s, and not %s", expected.marker, expected.process, metric)},
 			Notice:   "nobody is warned: a rule without its metric never fires",
 			Remedy:   []string{expected.remedy, "See whether metric_relabel_configs of the scrape drop it."},
 		}, true
@@ -89,22 +89,22 @@ func missingMetricFinding(p *PrometheusFacts, metric string) (_ Finding, isRequi
 	return Finding{}, false
 }
 
-// missingLabelFinding returns the finding for a metric that lacks a label by which a rule selects, groups or joins. has
-// lists the labels that all its series have.
-func missingLabelFinding(metric string, has []string) (_ Finding, lacksLabels bool) {
-	var lacks []string
+// missingLabelFinding returns the finding for a metric that lacks a label by which a rule selects, groups or joins.
+// present lists the labels that all its series have.
+func missingLabelFinding(metric string, present []string) (_ Finding, lacksLabels bool) {
+	var missing []string
 	for _, label := range alerts.Labels()[metric] {
-		if !slices.Contains(has, label) {
-			lacks = append(lacks, label)
+		if !slices.Contains(present, label) {
+			missing = append(missing, label)
 		}
 	}
-	if len(lacks) == 0 {
+	if len(missing) == 0 {
 		return Finding{}, false
 	}
 	return Finding{
 		Severity: Error, Subject: fmt.Sprintf("metric %q", metric),
-		Summary:  "alert rules need labels that some of its series do not have: " + strings.Join(lacks, ", "),
-		Evidence: []string{"labels that all its series have: " + orNone(has)},
+		Summary:  "alert rules need labels that some of its series do not have: " + strings.Join(missing, ", "),
+		Evidence: []string{"labels that all its series have: " + orNone(present)},
 		Notice:   "no alert comes, or one that does not name the queue or destination",
 		Remedy: []string{
 			"See whether metric_relabel_configs, honor_labels or an aggregation drop or rename the label.",

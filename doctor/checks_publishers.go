@@ -18,7 +18,7 @@ func findUnroutable(f *Facts) (found []Finding) {
 	}
 	type publisher struct{ vhost, user string }
 	dropped := map[publisher]int64{}
-	channel := map[publisher]string{} // one channel of each, as an example for the evidence
+	exampleChannel := map[publisher]string{} // for the evidence
 	for i := range f.RabbitMQ.Channels {
 		now, before := f.traffic().channelInBoth(f.RabbitMQ.Channels[i].Name)
 		if before == nil || now.Dropped == before.Dropped {
@@ -26,7 +26,7 @@ func findUnroutable(f *Facts) (found []Finding) {
 		}
 		p := publisher{now.VHost, now.User}
 		dropped[p] += now.Dropped - before.Dropped
-		channel[p] = now.Name
+		exampleChannel[p] = now.Name
 	}
 	for p, n := range dropped {
 		v := f.vhost(p.vhost)
@@ -37,7 +37,7 @@ func findUnroutable(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: v.subject("user", p.user), Affects: v.possibleAddressees(exchanges),
 			Summary:  fmt.Sprintf("it publishes messages that no queue receives: %d in %v", n, roundSeconds(f.traffic().interval())),
-			Evidence: append(evidence, f.traffic().describeClient(channel[p])),
+			Evidence: append(evidence, f.traffic().describeClient(exampleChannel[p])),
 			Notice:   "these messages are never processed, and the publisher gets no error",
 			Remedy:   []string{"Compare the routing keys of the publisher with the bindings: rabbitmqctl list_bindings -p " + textfmt.ShellWord(v.name)},
 			Limits:   "an event that has no subscriber on purpose looks the same",

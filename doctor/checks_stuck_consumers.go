@@ -50,7 +50,7 @@ func findStuck(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
 			Summary:  summary + ", while " + countWaiting(q.now.Ready, "message"),
-			Evidence: withOwner(f, q.now.VHost, q.now.Name, truncateList(evidence)...),
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, truncateList(evidence)...),
 			Notice:   "work from this queue has stopped, although its consumers look healthy",
 			Remedy:   remedies,
 			Limits:   "a message that takes much longer than all others within the last hour looks the same",
@@ -133,7 +133,7 @@ func findOneStuck(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: q.subject(),
 			Summary:  fmt.Sprintf("%d of its %d consumers finished nothing while the others went on", len(evidence), q.now.Consumers),
-			Evidence: withOwner(f, q.now.VHost, q.now.Name, truncateList(evidence)...),
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, truncateList(evidence)...),
 			Notice:   "some messages are not processed, while all others are",
 			Remedy:   []string{"If this continues, restart these clients. The messages that they hold return to the queue."},
 			Limits:   "a message that takes much longer than others looks the same, for 10 minutes",
@@ -163,7 +163,7 @@ func findNothingFinished(f *Facts) (found []Finding) {
 			continue
 		}
 		finding.Subject = q.subject()
-		finding.Evidence = withOwner(f, q.now.VHost, q.now.Name,
+		finding.Evidence = evidenceWithOwner(f, q.now.VHost, q.now.Name,
 			fmt.Sprintf("in %v: %d delivered, 0 acknowledged", roundSeconds(q.interval()), q.delta.Delivered), count(q.now.Unacked, "unacknowledged message"))
 		finding.Notice = "the work may be done, and will be done again after the next restart; or it is not done at all"
 		found = append(found, finding)
@@ -218,13 +218,13 @@ func (q queueDelta) hasConsumerWithoutPrefetch() bool {
 			return false
 		}
 		channel, _ := q.channelInBoth(c.Channel)
-		return channel != nil && channel.Global == 0
+		return channel != nil && channel.Global == 0 // Global is the prefetch of the whole channel
 	})
 }
 
 // holdsDelayedTasks reports whether the unacknowledged messages may be tasks that are not due yet. Celery and dramatiq
 // take such tasks from the queue at once, and acknowledge them only when they are due.
 func (q queueDelta) holdsDelayedTasks() bool {
-	takesAll := q.now.Ready == 0 || q.before.Ready == 0
-	return takesAll && queuerole.WithDelayedTasks(q.latest, q.now.VHost)[q.now.Name]
+	consumersTookAllMessages := q.now.Ready == 0 || q.before.Ready == 0
+	return consumersTookAllMessages && queuerole.WithDelayedTasks(q.latest, q.now.VHost)[q.now.Name]
 }

@@ -16,19 +16,19 @@ import (
 
 // findStuckDeliveries finds quorum queues with unacknowledged messages that no client has.
 func findStuckDeliveries(f *Facts) (found []Finding) {
-	if !f.canCompare() || f.traffic().interval() < minGapForUnacked || !strandsDeliveries(f.RabbitMQ.Overview.Version) {
+	if !f.canCompare() || f.traffic().interval() < minGapForUnacked || !canHaveStuckDeliveries(f.RabbitMQ.Overview.Version) {
 		return nil
 	}
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			n := f.stuckDeliveries(v.before[q.Name], q)
-			if n <= 0 {
+			stuck := f.stuckDeliveries(v.before[q.Name], q)
+			if stuck <= 0 {
 				continue
 			}
 			found = append(found, Finding{
 				Severity: Warning, Subject: v.subject("queue", q.Name),
-				Summary:  fmt.Sprintf("no client has %d of its unacknowledged messages, and RabbitMQ does not deliver them again", n),
+				Summary:  fmt.Sprintf("no client has %d of its unacknowledged messages, and RabbitMQ does not deliver them again", stuck),
 				Evidence: []string{fmt.Sprintf("the queue counts %d, which its channels do not account for; its leader is on %q", q.Unacked, q.Node)},
 				Notice:   "after a node was killed, some messages are not processed. They are not lost",
 				Remedy: []string{
@@ -42,9 +42,9 @@ func findStuckDeliveries(f *Facts) (found []Finding) {
 	return found
 }
 
-// strandsDeliveries reports whether this version of RabbitMQ leaves messages with the consumers of a killed node. From
-// 4.3 on, it returns them to the queue after a minute.
-func strandsDeliveries(version string) bool {
+// canHaveStuckDeliveries reports whether this version of RabbitMQ leaves messages with the consumers of a killed node.
+// From 4.3 on, it returns them to the queue after a minute.
+func canHaveStuckDeliveries(version string) bool {
 	return slices.ContainsFunc([]string{"3.", "4.0.", "4.1.", "4.2."}, func(series string) bool { return strings.HasPrefix(version, series) })
 }
 
@@ -52,7 +52,7 @@ func strandsDeliveries(version string) bool {
 // snapshot. It is 0 or less if there are none. The queues of MQTT clients are not examined.
 func (f *Facts) stuckDeliveries(before, now *management.Queue) int64 {
 	isReplicated := now.Type == "quorum" && len(now.Members) >= 2
-	canCompare := before != nil && !now.Brief
+	canCompare := before != nil && !now.Brief // Brief means without statistics
 	if !isReplicated || !canCompare {
 		return 0
 	}
@@ -75,25 +75,25 @@ func unackedWithoutChannel(s *management.Snapshot, q *management.Queue, busy boo
 	if hasConsumerWithoutChannel(s, q) {
 		return 0
 	}
-	n := q.Unacked
+	unaccounted := q.Unacked
 	for i := range s.Channels {
 		// Any channel may have messages of q, since it may have polled the queue, or have cancelled its consumer.
 		if c := &s.Channels[i]; c.VHost == q.VHost {
-			n -= c.Unacked
+			unaccounted -= c.Unacked
 		}
 	}
 	if !busy {
-		return n
+		return unaccounted
 	}
 	for _, c := range s.Consumers {
 		if c.VHost == q.VHost && c.Queue == q.Name {
-			n -= cmp.Or(c.Prefetch, q.Unacked) // without a prefetch, it may have them all
+			unaccounted -= cmp.Or(c.Prefetch, q.Unacked) // without a prefetch, it may have them all
 		}
 	}
 	if q.Totals.Fetched > 0 {
 		return 0 // no prefetch limits a worker that polls
 	}
-	return n
+	return unaccounted
 }
 
 // hasConsumerWithoutChannel reports whether q seems to have a consumer whose messages no channel counts. On RabbitMQ 4,

@@ -67,7 +67,7 @@ func (v *vhost) hasOverdueRetries(now *management.Queue) bool {
 // whyUndeliverable looks for the reason why the dead letters of q cannot leave it: a target that is down or full, or a
 // missing route. It blames RabbitMQ itself only if it finds none of those.
 func (v *vhost) whyUndeliverable(q *management.Queue) (evidence, remedy string) {
-	const soon = " RabbitMQ delivers them within 3 minutes."
+	const thenDelivered = " RabbitMQ delivers them within 3 minutes."
 	targets := v.certainTargets[q.Name]
 	for _, name := range targets {
 		target := v.byName[name]
@@ -75,10 +75,10 @@ func (v *vhost) whyUndeliverable(q *management.Queue) (evidence, remedy string) 
 			continue
 		}
 		if !slices.Contains([]string{"running", "idle", "flow", ""}, target.State) {
-			return fmt.Sprintf("they go to queue %q, whose state is %s", name, target.State), "Start the nodes of that queue." + soon
+			return fmt.Sprintf("they go to queue %q, whose state is %s", name, target.State), "Start the nodes of that queue." + thenDelivered
 		}
 		if target.Ready > 0 && v.hasLengthLimit(name) && v.index.Queue(name).RefusesWhenFull() {
-			return fmt.Sprintf("they go to queue %q, which refuses messages while it is full", name), "Make room in that queue." + soon
+			return fmt.Sprintf("they go to queue %q, which refuses messages while it is full", name), "Make room in that queue." + thenDelivered
 		}
 	}
 	// A route is proven only if the dead letters' routing key is known. It is known if the queue sets it, and for
@@ -87,7 +87,7 @@ func (v *vhost) whyUndeliverable(q *management.Queue) (evidence, remedy string) 
 	keyIsKnown := effective.Text(topology.ArgDeadLetterKey) != "" || v.roles[q.Name] == RoleRung
 	if len(targets) == 0 || !keyIsKnown {
 		exchange, _ := effective.DeadLetter()
-		return fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange), "Bind a queue to the exchange, or make room in the one that is full." + soon
+		return fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange), "Bind a queue to the exchange, or make room in the one that is full." + thenDelivered
 	}
 	return fmt.Sprintf("their route to %s is in order", quoteList(targets)),
 		fmt.Sprintf("RabbitMQ tries again within 3 minutes. If they stay longer, its dead-letter worker has stopped: restart the node %s. "+

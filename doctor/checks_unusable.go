@@ -9,14 +9,15 @@ import (
 // If each service has its own user with narrow permissions, a queue or exchange that none of those users may read or
 // write is probably a mistake, such as a wrong name. This check finds those.
 
-// findUnusable reports all such names of a virtual host in one finding, because such mistakes come in numbers.
+// findUnusable finds the queues and exchanges of a virtual host that no service may use. It reports them in one
+// finding, because such mistakes come in numbers.
 func findUnusable(f *Facts, v *vhost) []Finding {
-	services := f.serviceGrants(v.name)
+	services := f.servicePermissions(v.name)
 	if len(services) == 0 {
 		return nil // no user has narrow permissions, so they show nothing
 	}
 	usable := func(name string) bool {
-		return slices.ContainsFunc(services, func(g grants) bool { return g.allow(read, name) || g.allow(write, name) })
+		return slices.ContainsFunc(services, func(g permissionPatterns) bool { return g.allow(read, name) || g.allow(write, name) })
 	}
 	names := f.unusableNames(v, usable)
 	if len(names) == 0 {
@@ -68,8 +69,8 @@ func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 			return
 		}
 		reached["queue "+name] = true
-		if to, deadLetters := q.DeadLetter(); deadLetters {
-			visitExchange(to)
+		if exchange, hasDeadLetterExchange := q.DeadLetter(); hasDeadLetterExchange {
+			visitExchange(exchange)
 			for _, next := range v.possibleTargets[name] {
 				visitQueue(next)
 			}
@@ -77,7 +78,7 @@ func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 	}
 	visitExchange = func(name string) {
 		e := v.index.Exchange(name)
-		if reached["exchange "+name] || e == nil || name == "" {
+		if reached["exchange "+name] || e == nil || name == "" { // the default exchange would reach every queue
 			return
 		}
 		reached["exchange "+name] = true
@@ -103,14 +104,14 @@ func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 	return reached
 }
 
-// serviceGrants returns the permissions of the users of a virtual host that seem to be services. It leaves out
+// servicePermissions returns the permissions of the users of a virtual host that seem to be services. It leaves out
 // administrators, who may do everything, and monitoring users, who may neither read nor write.
-func (f *Facts) serviceGrants(vhost string) (all []grants) {
+func (f *Facts) servicePermissions(vhost string) (all []permissionPatterns) {
 	for _, p := range f.RabbitMQ.Permissions {
 		administrator := p.Configure == ".*" && p.Write == ".*" && p.Read == ".*"
 		onlyMonitors := matchesNothing(p.Read) && matchesNothing(p.Write)
 		if p.VHost == vhost && !administrator && !onlyMonitors {
-			all = append(all, grants{configure: p.Configure, write: p.Write, read: p.Read})
+			all = append(all, permissionPatterns{configure: p.Configure, write: p.Write, read: p.Read})
 		}
 	}
 	return all

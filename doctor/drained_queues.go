@@ -10,9 +10,9 @@ import (
 // queue is empty does not mean that nothing has failed. So the store flags the queue on the broker, and this file reads
 // those flags.
 
-// hasDrainMark reports whether a failure store has flagged the queue as one whose messages it takes. On RabbitMQ, the
-// flag is an exchange that is named after the queue.
-func (v *vhost) hasDrainMark(queue string) bool {
+// isDrainedByStore reports whether a failure store has flagged the queue as one whose messages it takes. On RabbitMQ,
+// the flag is an exchange that is named after the queue.
+func (v *vhost) isDrainedByStore(queue string) bool {
 	return v.index.Exchange(topology.DrainMark(queue).Name) != nil
 }
 
@@ -26,7 +26,7 @@ func (f *Facts) drainedQueues() (queues []string) {
 	}
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
-			if name := v.queues[i].Name; v.hasDrainMark(name) {
+			if name := v.queues[i].Name; v.isDrainedByStore(name) {
 				queues = append(queues, name)
 			}
 		}
@@ -34,7 +34,7 @@ func (f *Facts) drainedQueues() (queues []string) {
 	return queues
 }
 
-// storedElsewhere returns the flagged queues whose messages go to a failure store that the doctor has not read.
-func (f *Facts) storedElsewhere() []string {
-	return slices.DeleteFunc(f.drainedQueues(), f.Failures.hasQueue)
+// queuesInUnreadStore returns the flagged queues whose messages go to a failure store that the doctor has not read.
+func (f *Facts) queuesInUnreadStore() []string {
+	return slices.DeleteFunc(f.drainedQueues(), f.Failures.drainsOrOnceDrained)
 }

@@ -102,7 +102,7 @@ func (f *Facts) blindSpots() []string {
 		all = append(all, f.RabbitMQ.Denied...)
 		all = append(all, f.policyBlindSpots()...)
 		all = append(all, f.streamBlindSpots()...)
-		if f.countersUnknown() && !f.RabbitMQ.Overview.StatsOff { // Denied already says if statistics are off
+		if f.countersAreOff() && !f.RabbitMQ.Overview.StatsOff { // Denied already says if statistics are off
 			all = append(all, "whether anything moves: this broker counts no messages (management.rates_mode is none)")
 		}
 	}
@@ -110,15 +110,15 @@ func (f *Facts) blindSpots() []string {
 		all = append(all, f.Broker.blindSpots()...)
 	}
 	all = slices.Concat(all, f.inboxBlindSpots())
-	if queues := f.storedElsewhere(); len(queues) > 0 {
+	if queues := f.queuesInUnreadStore(); len(queues) > 0 {
 		all = append(all, "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store, or serve's file with HOLDFAST_CONFIG")
 	}
 	return all
 }
 
-// countersUnknown reports whether the broker has its message counters turned off. They are all 0 then, so that every
+// countersAreOff reports whether the broker has its message counters turned off. They are all 0 then, so that every
 // queue would seem to be stalled.
-func (f *Facts) countersUnknown() bool {
+func (f *Facts) countersAreOff() bool {
 	return f.RabbitMQ.Overview.StatsOff || f.RabbitMQ.Overview.RatesMode == "none"
 }
 

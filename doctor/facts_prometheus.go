@@ -177,21 +177,21 @@ type series struct {
 // loadLabels fills in [PrometheusFacts].Labels, with one query for each metric. Prometheus's API for label names would
 // not do: it includes old series, and labels that only some series have.
 func (p prometheusClient) loadLabels(ctx context.Context) error {
-	for metric, used := range alerts.Labels() {
+	for metric, neededLabels := range alerts.Labels() {
 		var data struct {
 			Result []series `json:"result"`
 		}
-		query := fmt.Sprintf("group by (%s) (last_over_time(%s[1h]))", strings.Join(used, ", "), metric)
+		query := fmt.Sprintf("group by (%s) (last_over_time(%s[1h]))", strings.Join(neededLabels, ", "), metric)
 		if err := p.get(ctx, "query?query="+url.QueryEscape(query), &data); err != nil {
 			return err
 		}
 		if len(data.Result) == 0 {
 			continue
 		}
-		lacks := func(label string) bool {
+		someSeriesLacks := func(label string) bool {
 			return slices.ContainsFunc(data.Result, func(s series) bool { return s.Metric[label] == "" })
 		}
-		p.facts.Labels[metric] = slices.DeleteFunc(used, lacks)
+		p.facts.Labels[metric] = slices.DeleteFunc(neededLabels, someSeriesLacks)
 	}
 	return nil
 }

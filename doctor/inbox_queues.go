@@ -57,11 +57,11 @@ func (f *Facts) inboxBlindSpots() (blind []string) {
 	if f.Store == nil || userNamedQueues {
 		return nil
 	}
-	oldest, where := f.oldestParked(func(queue string) bool { // among the queues that match no inbox
+	parkedAge, where := f.oldestParked(func(queue string) bool { // among the queues that match no inbox
 		return !slices.ContainsFunc(f.Store.Inboxes, func(inbox store.InboxStatus) bool { return f.usesInbox(queue, inbox.Consumer) })
 	})
 	for _, inbox := range f.Store.Inboxes {
-		if inbox.Count > 0 && inbox.Oldest < oldest {
+		if inbox.Count > 0 && inbox.Oldest < parkedAge {
 			blind = append(blind, fmt.Sprintf("whether the inbox of %q must remember the messages in %s: name its consumer's queue with --queue", inbox.Consumer, where))
 		}
 	}

@@ -19,8 +19,8 @@ const (
 	read      = "read"
 )
 
-// needs returns the grants that a Holdfast consumer needs on RabbitMQ, for all queues of the service.
-func (s *ServiceFacts) needs() (all []topology.Grant) {
+// neededGrants returns the grants that a Holdfast consumer needs on RabbitMQ, for all queues of the service.
+func (s *ServiceFacts) neededGrants() (all []topology.Grant) {
 	for _, queue := range s.Queues {
 		all = append(all, s.namespace().Needs(s.source(queue))...)
 	}
@@ -37,20 +37,20 @@ func (s *ServiceFacts) namespace() topology.Namespace {
 	return topology.Namespace(cmp.Or(s.Namespace, "holdfast"))
 }
 
-// grants are the permissions of one user in one virtual host. They map each right to a pattern of names.
-type grants map[string]string
+// permissionPatterns are the permissions of one user in one virtual host. They map each right to a pattern of names.
+type permissionPatterns map[string]string
 
-func (f *Facts) grantsOf(user, vhost string) (grants, bool) {
+func (f *Facts) permissionsOf(user, vhost string) (permissionPatterns, bool) {
 	for _, p := range f.RabbitMQ.Permissions {
 		if p.User == user && p.VHost == vhost {
-			return grants{configure: p.Configure, write: p.Write, read: p.Read}, true
+			return permissionPatterns{configure: p.Configure, write: p.Write, read: p.Read}, true
 		}
 	}
 	return nil, false
 }
 
-// missing lists the needed grants that the user lacks, each name once.
-func (g grants) missing(needs []topology.Grant) (lines []string) {
+// describeMissing returns a line for each of the needed grants that the user lacks.
+func (g permissionPatterns) describeMissing(needs []topology.Grant) (lines []string) {
 	reported := map[[2]string]bool{}
 	for _, need := range needs {
 		rightAndName := [2]string{need.Right, need.Name} // a permission covers both the queue and the exchange of a name
@@ -64,7 +64,7 @@ func (g grants) missing(needs []topology.Grant) (lines []string) {
 
 // allow reports whether the user has the right on a name. As in RabbitMQ, the pattern may match anywhere in the name,
 // and an empty pattern matches nothing. If Go cannot compile the pattern, the right counts as granted.
-func (g grants) allow(right, name string) bool {
+func (g permissionPatterns) allow(right, name string) bool {
 	pattern := g[right]
 	if pattern == "" {
 		return false
@@ -81,6 +81,6 @@ func permissionName(name string) string {
 	return name
 }
 
-func setPermissionsCommand(user, vhost string, g grants) string {
+func setPermissionsCommand(user, vhost string, g permissionPatterns) string {
 	return "rabbitmqctl set_permissions -p " + textfmt.ShellWord(vhost) + " " + textfmt.ShellOperands(user, g[configure], g[write], g[read])
 }

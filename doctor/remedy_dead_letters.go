@@ -84,8 +84,8 @@ func (f *Facts) deadLetterPolicies(v *vhost, policyName string, queues []string)
 // and anchor its pattern.
 func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
 	p := management.Policy{VHost: v.name, Pattern: policies.Literal(queue), ApplyTo: "queues", Definition: management.Arguments{}}
-	q := *v.byName[queue]
-	if q.Policy == "" { // a new policy takes some seconds to show in the queue's statistics
+	q := *v.byName[queue] // a copy, because ApplyPolicies changes it, and checks must not change the facts
+	if q.Policy == "" {   // a new policy takes some seconds to show in the queue's statistics
 		_ = q.ApplyPolicies(f.RabbitMQ.Policies) // a pattern that Go cannot evaluate counts as no match
 	}
 	if q.Policy != "" {

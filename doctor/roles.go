@@ -49,7 +49,7 @@ func (r Role) Kept() bool { return r == RoleParked || r == RoleDead || r == Role
 func (r Role) mayBeWorkQueue() bool { return r == RoleSource || r == RoleFetched || r == RoleLatest }
 
 // RoleOf says what a queue of the snapshot is for. It judges by the queue's routes, by who has consumed it, and by its
-// name.
+// name. If the snapshot lacks the queue's virtual host, it assumes a work queue.
 func (f *Facts) RoleOf(q *management.Queue) Role {
 	if v := f.vhost(q.VHost); v != nil {
 		return v.roles[q.Name]
@@ -71,7 +71,7 @@ func (f *Facts) ConsumedDeadLetters(vhost string) map[string]bool {
 			continue
 		}
 		for _, next := range reached {
-			if v.deadLettersStayIn(queue, next) && v.roles[next] == RoleSource && !v.isHoldfastSource(next) {
+			if v.deadLettersStayIn(queue, next) && v.roles[next] == RoleSource && !v.isOrWasConsumedByHoldfast(next) {
 				found[next] = true
 			}
 		}
@@ -91,8 +91,8 @@ func (v *vhost) findRoles() {
 			continue
 		}
 		for _, next := range reached {
-			mayBeDead := slices.Contains([]Role{RoleSource, RoleFetched, RoleReply}, v.roles[next])
-			if mayBeDead && v.deadLettersStayIn(queue, next) && !v.hasService(next) {
+			mayBeDeadLetterQueue := slices.Contains([]Role{RoleSource, RoleFetched, RoleReply}, v.roles[next])
+			if mayBeDeadLetterQueue && v.deadLettersStayIn(queue, next) && !v.hasService(next) {
 				v.roles[next] = RoleDead
 			}
 		}
@@ -120,7 +120,7 @@ func (v *vhost) initialRole(q *management.Queue) Role {
 	switch {
 	case q.Type == "stream":
 		return RoleSource // a stream also keeps processed messages, so its messages are no sign of failures
-	case v.hasDrainMark(q.Name) && !v.isHoldfastSource(q.Name):
+	case v.isDrainedByStore(q.Name) && !v.isOrWasConsumedByHoldfast(q.Name):
 		return RoleDead // its consumer is no service, but holdfast serve, which moves failed messages into a database
 	case v.isDelayQueue(q):
 		return RoleWaiting
@@ -160,7 +160,7 @@ func (v *vhost) hasService(queue string) bool {
 	if q == nil {
 		return false
 	}
-	return hasSubscriber(q) || v.isHoldfastSource(queue)
+	return hasSubscriber(q) || v.isOrWasConsumedByHoldfast(queue)
 }
 
 // isOrWasConsumed reports whether a queue has a service, or its counters show that it had one. A service takes messages
@@ -188,7 +188,7 @@ func (v *vhost) isDelayQueue(q *management.Queue) bool {
 	if !v.hasDeadLetterExchange(q.Name) || v.isOrWasConsumed(q.Name) {
 		return false
 	}
-	if v.leadsToFailures(q.Name) {
+	if v.targetIsNamedForFailures(q.Name) {
 		return false // a queue with a dead-letter queue is a work queue, even if its service is down
 	}
 	if v.statsOff && delayNames.MatchString(q.Name) {
@@ -208,7 +208,7 @@ var delayNames = regexp.MustCompile(`(?i)retry|retries|delay|wait|backoff|defer|
 // letters. Nobody meant such a TTL as a delay.
 func (v *vhost) sharesTTLWithTarget(q *management.Queue) bool {
 	_, hasOwnTTL := q.Arguments.Number(topology.ArgMessageTTL)
-	hasPolicy := q.Policy != "" || q.Operator != ""
+	hasPolicy := q.Policy != "" || q.Operator != "" // Operator is the name of the operator policy
 	if hasOwnTTL || !hasPolicy {
 		return false
 	}

@@ -26,7 +26,7 @@ func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 		return "", false
 	}
 	for _, c := range f.RabbitMQ.Consumers {
-		if c.VHost == vhost && c.Queue == queue && !c.Passing() {
+		if c.VHost == vhost && c.Queue == queue && !c.Passing() { // Passing: one of Holdfast's readers, and no service
 			return "a service consumes it", false
 		}
 	}
@@ -36,14 +36,14 @@ func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
 	onward := v.onwardTargets(queue)
 	switch {
-	case v.holdfastRole(queue).Kept():
+	case v.holdfastRole(queue).Kept(): // a queue in which Holdfast keeps messages for a person
 		return "", true
 	case v.isDeadLetterQueueByName(queue):
 		if work := v.retryTarget(queue); work != "" {
 			return fmt.Sprintf("its messages go back to %q when they expire", work), false
 		}
 		return "", true
-	case v.isHoldfastSource(queue):
+	case v.isOrWasConsumedByHoldfast(queue):
 		return "a consumer of Holdfast has worked on it", false
 	case len(onward) > 0:
 		return fmt.Sprintf("its own dead letters go to %s", quoteList(onward)), false
@@ -83,7 +83,7 @@ func (v *vhost) hasOnlyAmbiguousName(queue string) bool {
 // work queue. A dead-letter route alone does not show that: a policy may give one to all queues, and a TTL may move old
 // failures to an archive.
 func (v *vhost) hasOwnFailurePath(queue string) bool {
-	if v.isHoldfastSource(queue) {
+	if v.isOrWasConsumedByHoldfast(queue) {
 		return true
 	}
 	if len(v.onwardTargets(queue)) == 0 {

@@ -81,9 +81,9 @@ func aheadOrBehind(skew time.Duration) string {
 	return "behind this machine's"
 }
 
-// withOwner returns lines as the evidence about a queue. It adds the queue's owner, if a service's manifest names the
-// queue, and drops empty lines.
-func withOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
+// evidenceWithOwner returns lines as the evidence about a queue. It adds the queue's owner, if a service's manifest
+// names the queue, and drops empty lines.
+func evidenceWithOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
 	for _, line := range append(lines, owner(f, vhost, queue)) {
 		if line != "" {
 			all = append(all, line)

@@ -19,20 +19,20 @@ const minSignificantCount = 5
 
 // canCompare reports whether there are two snapshots whose difference can show movement.
 func (f *Facts) canCompare() bool {
-	return f.Before != nil && !f.countersUnknown() && f.traffic().interval() >= minSnapshotGap
+	return f.Before != nil && !f.countersAreOff() && f.traffic().interval() >= minSnapshotGap
 }
 
 // traffic describes the clients' activity, from two snapshots and the broker's history of the last hour.
 type traffic struct {
 	latest, earlier          *management.Snapshot
 	channels, channelsBefore map[string]*management.Channel // by name
-	history                  map[string][]management.Minute // see [Facts].Past
+	history                  map[string][]management.Minute // by the API path of a queue or channel; see [Facts].Past
 }
 
 func (f *Facts) traffic() traffic {
 	f.channelsOnce.Do(func() {
-		f.channels = channelsOf(f.RabbitMQ)
-		f.channelsBefore = channelsOf(f.Before)
+		f.channels = channelsByName(f.RabbitMQ)
+		f.channelsBefore = channelsByName(f.Before)
 	})
 	return traffic{f.RabbitMQ, f.Before, f.channels, f.channelsBefore, f.Past}
 }

@@ -42,7 +42,7 @@ func (t traffic) channelInBoth(name string) (now, before *management.Channel) {
 	return t.channels[name], t.channelsBefore[name]
 }
 
-func channelsOf(s *management.Snapshot) map[string]*management.Channel {
+func channelsByName(s *management.Snapshot) map[string]*management.Channel {
 	all := map[string]*management.Channel{}
 	if s != nil {
 		for i := range s.Channels {

@@ -63,7 +63,7 @@ func (t traffic) stallDuration(path string, finished int64, channels ...consumer
 	stall := min(t.latest.TakenAt.Sub(past[began].At), t.longestConnected(channels))
 	stall = max(stall, t.interval())
 
-	paceIsKnown := past[0].Finished != finished
+	paceIsKnown := past[0].Finished != finished // some message was finished since the history began
 	isUnusual := stall > 2*longestPause(past[:began+1])+time.Minute
 	switch {
 	case paceIsKnown && !isUnusual:

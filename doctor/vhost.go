@@ -25,10 +25,10 @@ type vhost struct {
 	paths     []topology.Path    // the routes of dead letters
 
 	// The keys of all maps are the names of queues.
-	byName          map[string]*management.Queue
-	before          map[string]*management.Queue // the queues of the earlier snapshot; nil without one
-	holdfastSources map[string]bool              // see [vhost.isHoldfastSource]
-	roles           map[string]Role
+	byName             map[string]*management.Queue
+	before             map[string]*management.Queue // the queues of the earlier snapshot; nil without one
+	consumedByHoldfast map[string]bool              // see [vhost.isOrWasConsumedByHoldfast]
+	roles              map[string]Role
 
 	// These say where each queue's dead letters go. See [vhost.findRoutes].
 	possibleTargets   map[string][]string // the queues that may get them, if they have the right routing key
@@ -53,34 +53,35 @@ func (f *Facts) vhost(name string) *vhost {
 	return nil
 }
 
+// splitByVHost builds a [vhost] for each virtual host of the snapshot, and works out its routes and its queues' roles.
 func splitByVHost(f *Facts) []*vhost {
 	s := f.RabbitMQ
 	topologies := Topologies(s)
-	rules := topology.RulesOf(s.Overview.Version)
-	all := map[string]*vhost{}
+	versionRules := topology.RulesOf(s.Overview.Version)
+	vhostByName := map[string]*vhost{}
 	for name, t := range topologies {
 		v := &vhost{
 			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), names: f.Names, statsOff: s.Overview.StatsOff,
-			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, holdfastSources: map[string]bool{},
+			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, consumedByHoldfast: map[string]bool{},
 		}
-		v.paths = topology.Paths(v.index, rules)
+		v.paths = topology.Paths(v.index, versionRules)
 		for _, b := range t.Bindings {
-			if !b.ToExchange && f.Names.Role(b.Source) == RoleReturn {
-				v.holdfastSources[b.Destination] = true
+			if !b.ToExchange && f.Names.Role(b.Source) == RoleReturn { // see [vhost.isOrWasConsumedByHoldfast]
+				v.consumedByHoldfast[b.Destination] = true
 			}
 		}
-		all[name] = v
+		vhostByName[name] = v
 	}
 	for i := range s.Queues {
 		q := &s.Queues[i]
-		v := all[q.VHost]
+		v := vhostByName[q.VHost]
 		v.queues = append(v.queues, *q)
 		v.byName[q.Name] = q
 	}
 	if f.Before != nil {
 		for i := range f.Before.Queues {
 			q := &f.Before.Queues[i]
-			if v := all[q.VHost]; v != nil {
+			if v := vhostByName[q.VHost]; v != nil {
 				if v.before == nil {
 					v.before = map[string]*management.Queue{}
 				}
@@ -88,7 +89,7 @@ func splitByVHost(f *Facts) []*vhost {
 			}
 		}
 	}
-	sorted := slices.SortedFunc(maps.Values(all), func(a, b *vhost) int { return strings.Compare(a.name, b.name) })
+	sorted := slices.SortedFunc(maps.Values(vhostByName), func(a, b *vhost) int { return strings.Compare(a.name, b.name) })
 	for _, v := range sorted {
 		slices.SortFunc(v.queues, func(a, b management.Queue) int { return strings.Compare(a.Name, b.Name) })
 		v.findRoutes()
@@ -149,9 +150,9 @@ func policyDefinitionOf(e management.Exchange, policies []management.Policy) man
 	return nil
 }
 
-// isHoldfastSource reports whether a Holdfast consumer consumes the queue, or once did. Such a consumer binds its queue
-// to the exchange through which its retries come back ([RoleReturn]). That binding outlasts the consumer.
-func (v *vhost) isHoldfastSource(name string) bool { return v.holdfastSources[name] }
+// isOrWasConsumedByHoldfast reports whether a Holdfast consumer consumes the queue, or once did. Such a consumer binds
+// its queue to the exchange through which its retries come back ([RoleReturn]). That binding outlasts the consumer.
+func (v *vhost) isOrWasConsumedByHoldfast(name string) bool { return v.consumedByHoldfast[name] }
 
 // hasDeadLetterExchange reports whether an argument or a policy gives the queue a dead-letter exchange.
 func (v *vhost) hasDeadLetterExchange(queue string) bool {
@@ -165,11 +166,12 @@ func (v *vhost) hasTTL(queue string) bool {
 	return has
 }
 
-// isTemporary reports whether a queue ends with its client or with the broker. Nobody expects such a queue to keep
-// every message.
+// isTemporary reports whether a queue ends with its client or with the broker: it is exclusive, auto-delete or not
+// durable. Nobody expects such a queue to keep every message.
 func isTemporary(q *management.Queue) bool { return q.Exclusive || q.Delete || !q.Durable }
 
-// hasSubscriber reports whether a service is subscribed to the queue now. Holdfast's own scans do not count.
+// hasSubscriber reports whether a service is subscribed to the queue now. q.Passing counts the consumers that are not
+// services, such as Holdfast's readers of failed messages.
 func hasSubscriber(q *management.Queue) bool { return q.Consumers > q.Passing }
 
 // isMQTTSession reports whether RabbitMQ's MQTT plugin has made the queue for one client.

@@ -44,9 +44,9 @@ func (v *vhost) findRoutes() {
 	}
 }
 
-// leadsToFailures reports whether the dead letters of a queue go to a queue that is named for failures, whichever of
-// the possible routes they take.
-func (v *vhost) leadsToFailures(queue string) bool {
+// targetIsNamedForFailures reports whether the dead letters of a queue go to a queue that is named for failures,
+// whichever of the possible routes they take.
+func (v *vhost) targetIsNamedForFailures(queue string) bool {
 	if slices.ContainsFunc(v.certainTargets[queue], queuename.ForFailures) {
 		return true
 	}
@@ -65,7 +65,7 @@ func (v *vhost) retryTarget(queue string) string {
 		return "" // nothing expires here, because dead-lettering removes a message's own expiration
 	}
 	isWorkQueue := func(next string) bool {
-		if queuename.ForFailures(next) || v.roles[next] == RoleWaiting || v.hasDrainMark(next) {
+		if queuename.ForFailures(next) || v.roles[next] == RoleWaiting || v.isDrainedByStore(next) {
 			return false // it has failed messages or delays them, or holdfast serve empties it into a database
 		}
 		// These two signs of a work queue need no consumer, so they last while its service is down.
@@ -100,13 +100,15 @@ func (v *vhost) onwardTargets(queue string) []string {
 	return slices.DeleteFunc(slices.Clone(v.possibleTargets[queue]), func(next string) bool { return next == queue })
 }
 
-// leadsToQueue reports whether a message with any key can get from an exchange to a queue: by a binding, through other
-// exchanges, or through an alternate exchange.
+// leadsToQueue reports whether there is some routing key with which a message can get from an exchange to a queue: by a
+// binding, through other exchanges, or through an alternate exchange.
 func (v *vhost) leadsToQueue(exchange string) bool {
-	return v.reachesQueue(exchange, map[string]bool{})
+	return v.searchForQueue(exchange, map[string]bool{})
 }
 
-func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
+// searchForQueue is the recursion of [vhost.leadsToQueue]. seen has the visited exchanges, since bindings can form a
+// cycle.
+func (v *vhost) searchForQueue(exchange string, seen map[string]bool) bool {
 	e := v.index.Exchange(exchange)
 	if exchange == "" {
 		return true // to the queue that the key names
@@ -116,9 +118,9 @@ func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
 	}
 	seen[exchange] = true
 	for _, b := range v.index.From(exchange) {
-		if !b.ToExchange || v.reachesQueue(b.Destination, seen) {
+		if !b.ToExchange || v.searchForQueue(b.Destination, seen) {
 			return true
 		}
 	}
-	return e.Alternate != "" && v.reachesQueue(e.Alternate, seen)
+	return e.Alternate != "" && v.searchForQueue(e.Alternate, seen)
 }

@@ -24,8 +24,8 @@ func main() {
 	flags := demorun.AddFlags(pflag.CommandLine)
 	pflag.Parse()
 	if pflag.NArg() > 0 {
-		_, holdfast := suggestedCommands()
-		fmt.Fprintf(os.Stderr, "demo: it takes only flags; %s has the other commands\n", holdfast)
+		_, holdfastCommand := suggestedCommands()
+		fmt.Fprintf(os.Stderr, "demo: it takes only flags; %s has the other commands\n", holdfastCommand)
 		os.Exit(exitUsage)
 	}
 	err := run(flags)

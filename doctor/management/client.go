@@ -70,7 +70,7 @@ type Client struct {
 	http     *http.Client // nil unless the caller has given one
 	calls    atomic.Int64 // requests so far, for [Snapshot].Calls
 
-	apiIsPrefix atomic.Bool // the /api at the end of the URL is a proxy's prefix: see [Client.sendTo]
+	apiIsPrefix atomic.Bool // the /api at the end of the URL is a proxy's prefix: see [Client.sendToNode]
 }
 
 // New makes a client, but does not connect. Its error is of class [broker.ErrConfig].
@@ -116,8 +116,8 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
-	ctx, done := context.WithCancel(ctx) // cancelling it releases the contexts that send derives
-	defer done()
+	ctx, release := context.WithCancel(ctx) // cancelling it releases the contexts that send derives
+	defer release()
 	resp, err := c.send(ctx, path)
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 // both, and names the missing tag in a reason such as "Not administrator user".
 func listRefused(body io.Reader) bool {
 	var answer struct{ Reason string }
-	_ = json.NewDecoder(io.LimitReader(body, 4096)).Decode(&answer)
+	_ = json.NewDecoder(io.LimitReader(body, 4096)).Decode(&answer) // no reason counts as a refused login
 	switch answer.Reason {
 	case "Not management user": // without any tag, the user may not use the API at all
 		return false

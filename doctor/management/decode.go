@@ -49,7 +49,7 @@ func (o object) time(name string) time.Time {
 
 // decodeList calls take for each entry of a JSON array. It streams, so that a long list is not in memory twice.
 func decodeList(dec *json.Decoder, take func(object)) error {
-	if err := expect(dec, '['); err != nil {
+	if err := expectDelim(dec, '['); err != nil {
 		return err
 	}
 	return decodeEntries(dec, take)
@@ -87,7 +87,7 @@ func decodePage(from io.Reader, take func(object)) (pages int, err error) {
 			return 0, err
 		}
 	}
-	return pages, expect(dec, '}')
+	return pages, expectDelim(dec, '}')
 }
 
 // decodeEntries decodes the rest of an array after its opening bracket. It insists on the closing bracket, because an
@@ -100,10 +100,10 @@ func decodeEntries(dec *json.Decoder, take func(object)) error {
 		}
 		take(o)
 	}
-	return expect(dec, ']')
+	return expectDelim(dec, ']')
 }
 
-func expect(dec *json.Decoder, want json.Delim) error {
+func expectDelim(dec *json.Decoder, want json.Delim) error {
 	got, err := dec.Token()
 	if err != nil {
 		return err

@@ -37,11 +37,11 @@ func (c *Client) Past(ctx context.Context, path string) ([]Minute, error) {
 			return err
 		}
 		stats := o.object("message_stats")
-		for _, s := range readField[[]sample](stats.object("ack_details"), "samples") {
+		for _, s := range readField[[]seriesPoint](stats.object("ack_details"), "samples") {
 			minutes[s.Timestamp] = &Minute{At: time.UnixMilli(s.Timestamp).UTC(), Finished: s.Sample, Messages: -1}
 		}
 		mergeSeries := func(from object, apply func(*Minute, int64)) {
-			for _, s := range readField[[]sample](from, "samples") {
+			for _, s := range readField[[]seriesPoint](from, "samples") {
 				if m := minutes[s.Timestamp]; m != nil {
 					apply(m, s.Sample)
 				}
@@ -64,5 +64,5 @@ func (c *Client) Past(ctx context.Context, path string) ([]Minute, error) {
 	return all, err
 }
 
-// sample is one point of a time series of the API. Timestamp is in Unix milliseconds.
-type sample struct{ Sample, Timestamp int64 }
+// seriesPoint is one point of a time series of the API. Sample is its value, and Timestamp is in Unix milliseconds.
+type seriesPoint struct{ Sample, Timestamp int64 }

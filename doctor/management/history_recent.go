@@ -22,6 +22,7 @@ func (c *Client) Recent(ctx context.Context, vhost, queue string) (all []Sample,
 		"message_stats.ack_details,message_stats.deliver_details,message_stats.redeliver_details,messages_details,messages_ready_details,messages_unacknowledged_details"
 	var o object
 	err = c.get(ctx, PathOfQueue(vhost, queue)+query, func(resp *http.Response) error { return decode(resp.Body, &o) })
+	// err is returned at the end. The code until then also works on an empty o.
 	stats := o.object("message_stats")
 	delivered := samplesByTime(stats.object("deliver_details"))
 	redelivered := samplesByTime(stats.object("redeliver_details"))
@@ -43,7 +44,7 @@ func (c *Client) Recent(ctx context.Context, vhost, queue string) (all []Sample,
 
 func samplesByTime(details object) map[int64]int64 {
 	byTime := map[int64]int64{}
-	for _, s := range readField[[]sample](details, "samples") {
+	for _, s := range readField[[]seriesPoint](details, "samples") {
 		byTime[s.Timestamp] = s.Sample
 	}
 	return byTime

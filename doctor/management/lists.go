@@ -194,11 +194,11 @@ func addConsumer(s *Snapshot, o object) {
 
 // filterVHost removes other virtual hosts from the lists that the API cannot filter.
 func (s *Snapshot) filterVHost(vhost string) {
-	other := func(v string) bool { return v != vhost }
-	s.Permissions = slices.DeleteFunc(s.Permissions, func(p Permission) bool { return other(p.VHost) })
-	s.TopicPermissions = slices.DeleteFunc(s.TopicPermissions, func(p TopicPermission) bool { return other(p.VHost) })
-	s.Connections = slices.DeleteFunc(s.Connections, func(c Connection) bool { return other(c.VHost) })
-	s.Channels = slices.DeleteFunc(s.Channels, func(c Channel) bool { return other(c.VHost) })
+	isOtherVHost := func(v string) bool { return v != vhost }
+	s.Permissions = slices.DeleteFunc(s.Permissions, func(p Permission) bool { return isOtherVHost(p.VHost) })
+	s.TopicPermissions = slices.DeleteFunc(s.TopicPermissions, func(p TopicPermission) bool { return isOtherVHost(p.VHost) })
+	s.Connections = slices.DeleteFunc(s.Connections, func(c Connection) bool { return isOtherVHost(c.VHost) })
+	s.Channels = slices.DeleteFunc(s.Channels, func(c Channel) bool { return isOtherVHost(c.VHost) })
 }
 
 // listName names a list in the lines of [Snapshot].Denied. [Snapshot.lacksList] finds those lines by it.

@@ -70,7 +70,7 @@ func (c *Client) loadPolicies(ctx context.Context, q *Queue) error {
 		return nil
 	}
 	var s Snapshot
-	overviewErr := c.overview(ctx, &s)
+	overviewErr := c.readOverview(ctx, &s)
 	if overviewErr == nil && s.Overview.StatsOff {
 		return fmt.Errorf("without statistics, RabbitMQ does not show the limits of queue %q: %w", q.Name, err)
 	}

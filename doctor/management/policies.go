@@ -17,7 +17,7 @@ import (
 func (c *Client) Policies(ctx context.Context) ([]Policy, error) {
 	var s Snapshot
 	for _, endpoint := range listEndpoints {
-		if !strings.HasSuffix(endpoint.path, "policies") {
+		if !strings.HasSuffix(endpoint.path, "policies") { // matches policies and operator-policies
 			continue
 		}
 		if err := c.list(ctx, endpoint, &s); errors.Is(err, errDenied) {
@@ -43,8 +43,8 @@ func (q *Queue) ApplyPolicies(all []Policy) error {
 	q.Effective = Arguments{}
 	maps.Copy(q.Effective, ordinary.Definition)
 	for key, value := range operator.Definition {
-		limit, _ := operator.Definition.Number(key)
-		if own, has := q.Effective.Number(key); !has || limit < own {
+		operatorValue, _ := operator.Definition.Number(key)
+		if ordinaryValue, ordinaryHasNumber := q.Effective.Number(key); !ordinaryHasNumber || operatorValue < ordinaryValue {
 			q.Effective[key] = value
 		}
 	}

@@ -75,7 +75,7 @@ func (c *Client) loadBusyQueueStatistics(ctx context.Context, s *Snapshot) error
 
 // loadStatistics adds the statistics to q. If the queue is gone by now, q stays as it was.
 func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
-	if _, err := c.readQueue(ctx, q); !errors.Is(err, errDenied) {
+	if _, err := c.readQueue(ctx, q); !errors.Is(err, errDenied) { // errNotFound wraps errDenied
 		return err
 	}
 	return nil
@@ -110,9 +110,9 @@ func (c *Client) readQueue(ctx context.Context, q *Queue) (reportsPolicies bool,
 		_, reportsPolicies = o["effective_policy_definition"]
 		var decoded Snapshot
 		addQueue(&decoded, o)
-		listed := q.Consumers
+		knownConsumers := q.Consumers
 		*q = decoded.Queues[0]
-		q.Consumers = max(q.Consumers, listed) // keep the count of [Snapshot.countConsumers], which can be newer
+		q.Consumers = max(q.Consumers, knownConsumers) // keep the count of [Snapshot.updateConsumerCounts], which can be newer
 		return nil
 	})
 	if errors.Is(err, errNotFound) { // RabbitMQ also says so to a user who has no permissions on the virtual host

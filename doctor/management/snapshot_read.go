@@ -24,7 +24,7 @@ import (
 func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	callsBefore := c.calls.Load()
 	s := &Snapshot{}
-	if err := c.overview(ctx, s); err != nil {
+	if err := c.readOverview(ctx, s); err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex
@@ -46,7 +46,7 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := firstError(errs); err != nil {
 		return nil, err
 	}
-	s.countConsumers()
+	s.updateConsumerCounts()
 	if s.Overview.StatsOff {
 		s.completeWithoutStatistics()
 	} else if s.Overview.Queues > largeBrokerQueues {
@@ -89,9 +89,9 @@ func (s *Snapshot) lacksList(path string) bool {
 	return slices.ContainsFunc(s.Denied, func(line string) bool { return strings.HasPrefix(line, listName(path)) })
 }
 
-// countConsumers raises each queue's count of consumers to the number in the list of consumers. The queue's own count
-// is some seconds old, and missing on a broker with many queues.
-func (s *Snapshot) countConsumers() {
+// updateConsumerCounts raises each queue's count of consumers to the number in the list of consumers. The queue's own
+// count is some seconds old, and missing on a broker with many queues.
+func (s *Snapshot) updateConsumerCounts() {
 	listed := map[[2]string]int64{} // by virtual host and queue
 	for _, c := range s.Consumers {
 		listed[[2]string{c.VHost, c.Queue}]++
@@ -155,13 +155,13 @@ func (s *Snapshot) merge(p *Snapshot) {
 	s.Denied = append(s.Denied, p.Denied...)
 }
 
-// overview fills in s.Overview, and the times that show whether the broker's clock is right.
-func (c *Client) overview(ctx context.Context, s *Snapshot) error {
+// readOverview fills in s.Overview, and the times that show whether the broker's clock is right.
+func (c *Client) readOverview(ctx context.Context, s *Snapshot) error {
 	asked := time.Now()
 	err := c.get(ctx, "overview", func(resp *http.Response) error {
 		s.RoundTrip = time.Since(asked)
 		s.AskedAt = asked.Add(s.RoundTrip / 2)
-		s.ServerTime, _ = http.ParseTime(resp.Header.Get("Date"))
+		s.ServerTime, _ = http.ParseTime(resp.Header.Get("Date")) // stays zero without a valid header
 		var o object
 		if err := decode(resp.Body, &o); err != nil {
 			return err
@@ -187,7 +187,7 @@ func (c *Client) list(ctx context.Context, endpoint listEndpoint, s *Snapshot) e
 	take := func(o object) { endpoint.add(s, o) }
 	for page := 1; ; page++ {
 		pages := 0
-		err := c.get(ctx, c.path(endpoint, page), func(resp *http.Response) (err error) {
+		err := c.get(ctx, c.pagePath(endpoint, page), func(resp *http.Response) (err error) {
 			pages, err = decodePage(resp.Body, take)
 			return err
 		})
@@ -204,8 +204,8 @@ func (c *Client) list(ctx context.Context, endpoint listEndpoint, s *Snapshot) e
 	}
 }
 
-// path returns the path and the query for one page of a list. Pages count from 1.
-func (c *Client) path(endpoint listEndpoint, page int) string {
+// pagePath returns the path and the query for one page of a list. Pages count from 1.
+func (c *Client) pagePath(endpoint listEndpoint, page int) string {
 	path := endpoint.path
 	if endpoint.perVHost && c.vhost != "" {
 		path += "/" + url.PathEscape(c.vhost)

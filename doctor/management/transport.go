@@ -56,6 +56,7 @@ func (n node) client() (*http.Client, error) {
 	return client, err
 }
 
+// loginOf returns the user and the password of the first URL in a list.
 func loginOf(raw string) (user, password string, err error) {
 	list, err := address.ParseList(raw)
 	if err != nil {
@@ -81,8 +82,8 @@ func (c *Client) send(ctx context.Context, path string) (resp *http.Response, er
 		req.Header.Set("Authorization", "Bearer "+password)
 	}
 	c.calls.Add(1)
-	err = c.failover.Try(ctx, len(c.nodes), callTimeout, func(i int, within time.Duration) (answered bool, err error) {
-		resp, err = c.sendTo(c.nodes[i], req, within) //nolint:bodyclose // the caller closes it
+	err = c.failover.Try(ctx, len(c.nodes), callTimeout, func(i int, connectWithin time.Duration) (answered bool, err error) {
+		resp, err = c.sendToNode(c.nodes[i], req, connectWithin) //nolint:bodyclose // the caller closes it
 		if err != nil {
 			return false, fmt.Errorf("%w: the management API at %s does not answer: %w", broker.ErrUnreachable, c.nodes[i].base.Host, tlsfiles.Explain(withoutURL(err)))
 		}
@@ -91,10 +92,10 @@ func (c *Client) send(ctx context.Context, path string) (resp *http.Response, er
 	return resp, err
 }
 
-// sendTo sends req to one node. The API is under /api of the node's URL. A URL that already ends in /api usually names
-// the API itself, but that /api may also be the prefix of a proxy. So after a 404, sendTo tries /api/api, and remembers
-// if that works.
-func (c *Client) sendTo(n node, req *http.Request, connectWithin time.Duration) (*http.Response, error) {
+// sendToNode sends req to one node. The API is under /api of the node's URL. A URL that already ends in /api usually
+// names the API itself, but that /api may also be the prefix of a proxy. So after a 404, sendToNode tries /api/api, and
+// remembers if that works.
+func (c *Client) sendToNode(n node, req *http.Request, connectWithin time.Duration) (*http.Response, error) {
 	base := n.base.String()
 	if !strings.HasSuffix(n.base.Path, "/api") || c.apiIsPrefix.Load() {
 		return c.do(n, base+"/api", req, connectWithin)
@@ -105,14 +106,14 @@ func (c *Client) sendTo(n node, req *http.Request, connectWithin time.Duration) 
 	}
 	prefixed, err := c.do(n, base+"/api", req, connectWithin)
 	if err != nil {
-		return direct, nil
+		return direct, nil // the second request was only a guess, so the 404 of the first stands
 	}
 	foundAPI := prefixed.StatusCode == http.StatusOK || prefixed.StatusCode == http.StatusUnauthorized
 	if !foundAPI {
 		_ = prefixed.Body.Close()
 		return direct, nil
 	}
-	c.apiIsPrefix.Store(prefixed.StatusCode == http.StatusOK)
+	c.apiIsPrefix.Store(prefixed.StatusCode == http.StatusOK) // a 401 is passed on, but not remembered
 	_ = direct.Body.Close()
 	return prefixed, nil
 }
@@ -145,10 +146,10 @@ func (c *Client) requestOf(resp *http.Response) *http.Request {
 // loginError explains a refused login, by the kind of credentials that the request had.
 func (c *Client) loginError(resp *http.Response) error {
 	req := c.requestOf(resp)
-	user, password, basic := req.BasicAuth()
+	user, password, isBasicAuth := req.BasicAuth()
 	why := fmt.Sprintf("the login of %q: the password, or the user has no tag (rabbitmqctl set_user_tags %s)", user, textfmt.ShellOperands(user, "monitoring"))
 	switch {
-	case !basic:
+	case !isBasicAuth:
 		why = "the token: it has expired, or lacks the scope tag:monitoring"
 	case password == "":
 		why = "a login without a password, even with a certificate: put a user and a password into the management URL"

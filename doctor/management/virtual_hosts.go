@@ -17,7 +17,7 @@ func (c *Client) VirtualHosts(ctx context.Context) (names []string, err error) {
 	err = c.get(ctx, "vhosts?columns=name", func(r *http.Response) error {
 		return json.NewDecoder(r.Body).Decode(&hosts)
 	})
-	if err != nil && !errors.Is(err, errDenied) {
+	if err != nil && !errors.Is(err, errDenied) { // a refusal leaves hosts empty, and gets the error below
 		return nil, err
 	}
 	for _, host := range hosts {

@@ -114,9 +114,9 @@ func newRule(c doctor.Check) sarifRule {
 	return rule
 }
 
-func newResult(f doctor.Finding, rule int) sarifResult {
+func newResult(f doctor.Finding, ruleIndex int) sarifResult {
 	return sarifResult{
-		RuleID: f.ID, RuleIndex: rule, Level: sarifLevels[f.Severity], Message: sarifText{findingText(f)},
+		RuleID: f.ID, RuleIndex: ruleIndex, Level: sarifLevels[f.Severity], Message: sarifText{findingText(f)},
 		Locations:    []sarifLocation{{[]sarifLogical{{Name: f.Subject, Kind: "resource"}}}},
 		Fingerprints: map[string]string{"subject/v1": f.ID + " " + f.Subject},
 	}

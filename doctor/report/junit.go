@@ -30,19 +30,19 @@ type (
 		Cases    []junitCase `xml:"testcase"`
 	}
 	junitCase struct {
-		Class   string      `xml:"classname,attr"`
-		Name    string      `xml:"name,attr"`
-		Skipped *junitNote  `xml:"skipped,omitempty"`
-		Error   *junitNote  `xml:"error,omitempty"`
-		Failure *junitNote  `xml:"failure,omitempty"`
-		Out     *junitPlain `xml:"system-out,omitempty"`
+		Class   string        `xml:"classname,attr"`
+		Name    string        `xml:"name,attr"`
+		Skipped *junitOutcome `xml:"skipped,omitempty"`
+		Error   *junitOutcome `xml:"error,omitempty"`
+		Failure *junitOutcome `xml:"failure,omitempty"`
+		Out     *junitOutput  `xml:"system-out,omitempty"`
 	}
-	junitNote struct {
+	junitOutcome struct {
 		Message string `xml:"message,attr"`
 		Type    string `xml:"type,attr,omitempty"`
 		Text    string `xml:",chardata"`
 	}
-	junitPlain struct {
+	junitOutput struct {
 		Text string `xml:",chardata"`
 	}
 )
@@ -95,16 +95,16 @@ func (s *junitSuite) add(c junitCase) {
 }
 
 func newCase(c doctor.Check, r doctor.Report, failOn doctor.Severity) junitCase {
-	out := junitCase{Class: "holdfast.doctor." + string(c.Needs), Name: c.ID + " " + c.Title}
+	testCase := junitCase{Class: "holdfast.doctor." + string(c.Needs), Name: c.ID + " " + c.Title}
 	switch {
 	case r.DidRun(c):
-		out.addFindings(c, r, failOn)
-	case slices.Contains(r.Missed, c.Needs):
-		out.Error = &junitNote{Message: "the source did not answer", Type: "blind", Text: strings.Join(r.Blind, "\n")}
+		testCase.addFindings(c, r, failOn)
+	case slices.Contains(r.Missed, c.Needs): // somebody asked for the check's source, but it gave nothing
+		testCase.Error = &junitOutcome{Message: "the source did not answer", Type: "blind", Text: strings.Join(r.Blind, "\n")}
 	default:
-		out.Skipped = &junitNote{Message: "there was nothing to look at"}
+		testCase.Skipped = &junitOutcome{Message: "there was nothing to look at"}
 	}
-	return out
+	return testCase
 }
 
 // addFindings sorts the findings of a check into the case's failure and its output. All failing findings share one
@@ -129,13 +129,13 @@ func (c *junitCase) addFindings(check doctor.Check, r doctor.Report, failOn doct
 		}
 	}
 	if len(failing) > 0 {
-		first, _, _ := strings.Cut(failing[0], "\n")
+		headline, _, _ := strings.Cut(failing[0], "\n")
 		if n := len(failing) - 1; n > 0 {
-			first = fmt.Sprintf("%s (and %d more)", first, n)
+			headline = fmt.Sprintf("%s (and %d more)", headline, n)
 		}
-		c.Failure = &junitNote{Message: first, Type: worst.String(), Text: strings.Join(failing, "\n\n")}
+		c.Failure = &junitOutcome{Message: headline, Type: worst.String(), Text: strings.Join(failing, "\n\n")}
 	}
 	if len(other) > 0 {
-		c.Out = &junitPlain{strings.Join(other, "\n\n")}
+		c.Out = &junitOutput{strings.Join(other, "\n\n")}
 	}
 }

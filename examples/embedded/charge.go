@@ -30,7 +30,7 @@ func charge(_ context.Context, o Order, m *holdfast.Message) error {
 
 // whenSettled returns an observer that calls done as soon as each message has been handled, parked or discarded. That
 // lets this example exit. A real service would keep running.
-func whenSettled(messages map[string]string, done func()) holdfast.Observer {
+func whenSettled(bodiesByID map[string]string, done func()) holdfast.Observer {
 	var mu sync.Mutex
 	settled := map[string]bool{}
 	return holdfast.ObserverFunc(func(e holdfast.Event) {
@@ -39,7 +39,7 @@ func whenSettled(messages map[string]string, done func()) holdfast.Observer {
 			mu.Lock()
 			defer mu.Unlock()
 			settled[e.MessageID] = true
-			if len(settled) == len(messages) {
+			if len(settled) == len(bodiesByID) {
 				done()
 			}
 		}

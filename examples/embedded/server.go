@@ -24,30 +24,30 @@ var orders = map[string]string{
 	"order-4": `{"ID":4,"Amount":`, "order-5": `{"ID":5,"Amount":5}`,
 }
 
-// embedded is a NATS server that only this process can reach. Only one process at a time may use its folder.
-type embedded struct{ *server.Server }
+// embeddedServer is a NATS server that only this process can reach. Only one process at a time may use its folder.
+type embeddedServer struct{ *server.Server }
 
-func startServer(dir string) (embedded, error) {
+func startServer(dir string) (embeddedServer, error) {
 	s, err := server.NewServer(&server.Options{DontListen: true, JetStream: true, StoreDir: dir, NoLog: true, NoSigs: true})
 	if err != nil {
-		return embedded{}, err
+		return embeddedServer{}, err
 	}
 	s.Start()
 	if !s.ReadyForConnections(10 * time.Second) {
 		s.Shutdown()
-		return embedded{}, errors.New("the NATS server does not get ready")
+		return embeddedServer{}, errors.New("the NATS server does not get ready")
 	}
-	return embedded{s}, nil
+	return embeddedServer{s}, nil
 }
 
-func (e embedded) stop() {
+func (e embeddedServer) stop() {
 	e.Shutdown()
 	e.WaitForShutdown()
 }
 
 // publishOrders plays the rest of the system, which does not use Holdfast. It creates the stream and the consumer, and
 // publishes the orders with the plain NATS client.
-func (e embedded) publishOrders(ctx context.Context) error {
+func (e embeddedServer) publishOrders(ctx context.Context) error {
 	conn, err := nats.Connect("", nats.InProcessServer(e))
 	if err != nil {
 		return err

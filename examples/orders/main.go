@@ -40,6 +40,7 @@ var (
 	refunded = outbox.MustDefine[Order]("payments.refunded", 1) // version 1; goes to the exchange "payments"
 )
 
+// placed bills an order, and adds an event to the outbox. InOrderOf keeps the events of one order in sequence.
 func placed(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
 	if o.Cents < 0 {
 		return holdfast.Park(errors.New("negative amount")) // no retry will help, so keep it for a person
@@ -50,6 +51,7 @@ func placed(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error 
 	return invoiced.Add(ctx, tables.Tx(tx), o, outbox.InOrderOf(o.ID))
 }
 
+// cancelled refunds an order.
 func cancelled(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
 	if _, err := tx.Exec(ctx, "INSERT INTO ledger VALUES ($1, $2)", o.ID, -o.Cents); err != nil {
 		return err
@@ -57,6 +59,7 @@ func cancelled(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) err
 	return refunded.Add(ctx, tables.Tx(tx), o, outbox.InOrderOf(o.ID))
 }
 
+// reward gives one loyalty point for every 100 cents.
 func reward(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
 	if o.Cents < 100 {
 		return nil

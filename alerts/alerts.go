@@ -94,9 +94,9 @@ func Metrics() []string { return slices.Sorted(maps.Keys(Labels())) }
 // Labels returns, for each of the [Metrics], the sorted labels by which rules select, group
 // or join.
 func Labels() map[string][]string {
-	used := map[string]map[string]bool{}
+	used := labelsByMetric{}
 	for _, r := range All() {
-		used = r.collectLabels(used)
+		r.collectLabels(used)
 	}
 	all := map[string][]string{}
 	for name, labels := range used {
@@ -112,8 +112,13 @@ func Labels() map[string][]string {
 
 // Metrics returns the Holdfast metrics that the rule uses, sorted.
 func (r Rule) Metrics() []string {
-	return slices.Sorted(maps.Keys(r.collectLabels(map[string]map[string]bool{})))
+	used := labelsByMetric{}
+	r.collectLabels(used)
+	return slices.Sorted(maps.Keys(used))
 }
+
+// labelsByMetric has a set of label names for each name of a metric.
+type labelsByMetric map[string]map[string]bool
 
 // collectLabels adds to used, for each metric in the rule, the labels that the rule needs from it. It parses only as
 // much PromQL as these rules need. It splits the expression at "and", "or" and "unless", and takes labels from three
@@ -121,7 +126,7 @@ func (r Rule) Metrics() []string {
 //   - a by clause, for the metrics of its operand;
 //   - an on clause, for those of the first operand and of the operand after the clause;
 //   - a selector, for its own metric.
-func (r Rule) collectLabels(used map[string]map[string]bool) map[string]map[string]bool {
+func (r Rule) collectLabels(used labelsByMetric) {
 	operators := setOperatorPattern.FindAllStringSubmatch(r.Expr, -1)
 	operands := setOperatorPattern.Split(r.Expr, -1)
 	for i, operand := range operands {
@@ -136,12 +141,11 @@ func (r Rule) collectLabels(used map[string]map[string]bool) map[string]map[stri
 			markUsed(used, metric, matchedNames(labelPattern, matchers))
 		}
 	}
-	return used
 }
 
-// markUsed adds labels to the entry in used of each metric that operand names.
-func markUsed(used map[string]map[string]bool, operand string, labels []string) {
-	for _, name := range metricPattern.FindAllString(operand, -1) {
+// markUsed adds labels to the entry in used of each metric that a piece of PromQL names.
+func markUsed(used labelsByMetric, promQL string, labels []string) {
+	for _, name := range metricPattern.FindAllString(promQL, -1) {
 		if used[name] == nil {
 			used[name] = map[string]bool{}
 		}

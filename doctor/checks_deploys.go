@@ -82,12 +82,13 @@ func findRefusedLogin(f *Facts) []Finding {
 // given, as in a file.
 func findDifferentPasswords(f *Facts) []Finding {
 	s := f.Service
-	if !s.Stored || !s.StoredDiffers {
+	hasSecondCopy := s.Stored
+	if !hasSecondCopy || !s.StoredDiffers {
 		return nil
 	}
 	whichIsRight := "the broker does not answer, so nobody knows which one is right"
 	switch {
-	case s.Login == nil:
+	case s.Login == nil: // Login is the error of the doctor's attempt to log in
 		whichIsRight = "the broker accepts the one in the URL"
 	case s.loginWasRefused():
 		whichIsRight = "the broker refuses the one in the URL"

@@ -102,7 +102,9 @@ func (f *Facts) streamBlindSpots() (blind []string) {
 func (v *vhost) hasWaitingFailures(q *management.Queue) bool {
 	role := v.roles[q.Name]
 	switch {
-	case !role.Kept() || q.Type == "stream":
+	case !role.Kept(): // not a parked queue, a dead-letter queue or the like
+		return false
+	case q.Type == "stream": // see [Facts.streamBlindSpots]
 		return false
 	case v.isDrainedByStore(q.Name):
 		return q.Ready > 0 // holdfast serve empties this queue into a database: unacknowledged messages are on their way
@@ -129,11 +131,12 @@ func browseCommand(queue string, role Role, sources []string) string {
 // waitingSince returns since when the first message of q has waited. If neither the broker nor a browse has dated that
 // message, it returns the queue's last use, before which the message must have arrived.
 func (f *Facts) waitingSince(q *management.Queue) (time.Time, bool) {
+	foundByBrowse := f.Heads[Head{q.VHost, q.Name}]
 	switch {
 	case !q.HeadAt.IsZero():
 		return q.HeadAt, true
-	case !f.Heads[Head{q.VHost, q.Name}].IsZero():
-		return f.Heads[Head{q.VHost, q.Name}], true
+	case !foundByBrowse.IsZero():
+		return foundByBrowse, true
 	default:
 		return q.IdleSince, !q.IdleSince.IsZero()
 	}

@@ -44,7 +44,8 @@ var failureChecks = []Check{
 
 // findUnbalancedCounters reports that the store's counters (its Books) do not add up, or disagree with its rows.
 func findUnbalancedCounters(f *Facts) []Finding {
-	s, books := f.Failures, f.Failures.Books
+	s := f.Failures
+	books := s.Books
 	if books.Balanced() && len(s.Differences) == 0 {
 		return nil
 	}
@@ -77,17 +78,18 @@ func findStuckStore(f *Facts) (found []Finding) {
 			Remedy: []string{"Check that holdfast serve runs, and read its log. To test its configuration:", "holdfast serve --check"},
 		})
 	}
-	for _, place := range s.Places { // the queues that the store drains, or once did
-		subject := fmt.Sprintf("queue %q on broker %q", place.Queue, place.Broker)
-		flagIsStale := slices.Contains(flagged, place.Queue) && !s.drains(place.Queue)
+	for _, failureQueue := range s.Places { // the queues that the store drains, or once did
+		subject := fmt.Sprintf("queue %q on broker %q", failureQueue.Queue, failureQueue.Broker)
+		flagIsStale := slices.Contains(flagged, failureQueue.Queue) && !s.drains(failureQueue.Queue)
 		switch {
-		case place.Drained && place.Trouble != "":
-			report(Error, subject, "the failure store cannot take its messages", place.Trouble)
+		case failureQueue.Drained && failureQueue.Trouble != "":
+			report(Error, subject, "the failure store cannot take its messages", failureQueue.Trouble)
 		case s.Served && flagIsStale:
 			report(Warning, subject, "the failure store no longer takes its messages", "the queue still has the store's mark, which holdfast store give-back removes")
 		}
 	}
-	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(flagged, s.drainsOrOnceDrained)
+	hasWork := len(s.Backlogs)+len(s.Plans) > 0 // messages wait in it, or it has plans to carry out
+	inUse := hasWork || slices.ContainsFunc(flagged, s.drainsOrOnceDrained)
 	groupingLag := s.At.Sub(s.UnreadSince) // an unread message is stored, but has no group yet
 	switch {
 	case s.Books.Unread > 0 && groupingLag > maxGroupingLag:

@@ -121,7 +121,8 @@ const (
 // requeueRemedy returns the remedy for messages that come straight back to their queue. To park such a message, the
 // consumers must stop. RabbitMQ may then delete an auto-delete or server-named queue, so holdfast park refuses those.
 func (v *vhost) requeueRemedy(q *management.Queue) []string {
-	if q.Delete || topology.ServerNamed(q.Name) {
+	isAutoDelete := q.Delete
+	if isAutoDelete || topology.ServerNamed(q.Name) {
 		return []string{seeServiceLog + " Holdfast cannot park a message of a queue that is auto-delete, or that RabbitMQ has named."}
 	}
 	return append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(q.Name))...)

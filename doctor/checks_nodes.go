@@ -222,7 +222,7 @@ func findBrokerClockSkew(f *Facts) []Finding {
 
 // brokerSkew returns how far the broker's clock is ahead of this machine's, and whether that is known. The broker's
 // time comes from an HTTP Date header, which drops the fraction of a second, so half a second is added.
-func (f *Facts) brokerSkew() (time.Duration, bool) {
+func (f *Facts) brokerSkew() (skew time.Duration, known bool) {
 	if f.RabbitMQ == nil || f.RabbitMQ.ServerTime.IsZero() {
 		return 0, false
 	}

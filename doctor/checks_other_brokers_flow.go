@@ -34,13 +34,13 @@ func findStoppedQueue(_ *Facts, s *broker.SourceSurvey) *Finding {
 }
 
 func findNoConsumer(_ *Facts, s *broker.SourceSurvey) *Finding {
-	// Consumers is -1 if the broker does not count them. Copies are failed messages that wait outside the queue for
-	// another try. HF129 reports a stopped queue.
-	if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
+	mayHaveConsumers := s.Consumers != 0                     // it is -1 if the broker does not count them
+	waiting := s.Ready + s.Copies                            // Copies are failed messages that wait outside the queue for another try
+	if mayHaveConsumers || waiting == 0 || s.Stopped != "" { // HF129 reports a stopped queue
 		return nil
 	}
 	finding := &Finding{
-		Severity: Error, Summary: countWaiting(int64(s.Ready+s.Copies), "message") + ", and there is no consumer",
+		Severity: Error, Summary: countWaiting(int64(waiting), "message") + ", and there is no consumer",
 		Evidence: []string{backlogText(s)},
 		Notice:   "work from this queue has stopped, and no service reports an error",
 		Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
@@ -90,11 +90,12 @@ func findExpiringBacklog(_ *Facts, s *broker.SourceSurvey) *Finding {
 
 // findQueueDeletedWhenIdle finds a queue that the broker would delete during an ordinary downtime of its service.
 func findQueueDeletedWhenIdle(_ *Facts, s *broker.SourceSurvey) *Finding {
-	if s.Expires == 0 || s.Expires >= longestNormalDowntime {
+	maxIdle := s.Expires // how long the queue may be without a consumer; 0 means for ever
+	if maxIdle == 0 || maxIdle >= longestNormalDowntime {
 		return nil
 	}
 	return &Finding{
-		Severity: Warning, Summary: "the broker deletes this queue after " + formatAge(s.Expires) + " without a consumer, with its place in the stream",
+		Severity: Warning, Summary: "the broker deletes this queue after " + formatAge(maxIdle) + " without a consumer, with its place in the stream",
 		Evidence: []string{backlogText(s)},
 		Notice:   "after an outage of the service, the events of that time are never processed",
 		Remedy:   []string{"Ask the owner to remove the expiry, or raise it above the longest outage."},

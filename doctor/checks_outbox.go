@@ -199,7 +199,8 @@ var destinationRemedies = map[string]string{
 // may be full for a moment, or be about to get its binding.
 func mayBeTransient(w store.Waiting, now time.Time) bool {
 	const grace = time.Minute
-	canEndByItself := w.State == "blocked" || store.Class(w.State).OfSome()
+	affectsOnlySomeRows := store.Class(w.State).OfSome()
+	canEndByItself := w.State == "blocked" || affectsOnlySomeRows
 	return canEndByItself && now.Sub(w.Since) < grace
 }
 
@@ -234,5 +235,6 @@ func (f *Facts) outboxReadAt() time.Time { return cmp.Or(f.Store.At, f.Now) }
 // sinceHeartbeat is the time since a relay's last heartbeat, by the database's clock, which timestamps the
 // heartbeats.
 func (f *Facts) sinceHeartbeat(r store.Relay) time.Duration {
-	return max(f.outboxReadAt().Add(f.Store.Clock).Sub(r.SeenAt), 0)
+	databaseTime := f.outboxReadAt().Add(f.Store.Clock) // Clock is how far the database's clock is ahead of ours
+	return max(databaseTime.Sub(r.SeenAt), 0)
 }

@@ -160,16 +160,18 @@ func findOldSetAsideMessages(f *Facts) (found []Finding) {
 // findDatabaseClockSkew reports that the database's clock differs from this machine's.
 func findDatabaseClockSkew(f *Facts) []Finding {
 	limit := f.Limits.WithDefaults().ClockSkew
-	if !f.Store.Known || f.Store.Clock.Abs() <= limit {
+	skew := f.Store.Clock
+	wasMeasured := f.Store.Known
+	if !wasMeasured || skew.Abs() <= limit {
 		return nil
 	}
-	evidence := []string{fmt.Sprintf("the database is %v %s", f.Store.Clock.Abs().Round(time.Millisecond), aheadOrBehind(f.Store.Clock))}
+	evidence := []string{fmt.Sprintf("the database is %v %s", skew.Abs().Round(time.Millisecond), aheadOrBehind(skew))}
 	if brokerSkew, known := f.brokerSkew(); known {
 		evidence = append(evidence, fmt.Sprintf("the broker is %v %s", brokerSkew.Abs().Round(time.Second), aheadOrBehind(brokerSkew)))
 	}
 	return []Finding{{
 		Severity: Warning, Subject: "clock of " + f.Store.Name,
-		Summary:  fmt.Sprintf("it is %v %s", f.Store.Clock.Abs().Round(time.Second), aheadOrBehind(f.Store.Clock)),
+		Summary:  fmt.Sprintf("it is %v %s", skew.Abs().Round(time.Second), aheadOrBehind(skew)),
 		Evidence: evidence,
 		Notice:   "delayed rows are sent too early or too late, and times in logs do not fit together",
 		Remedy:   []string{"Find out which clock is wrong, and synchronise it with a time server:", "chronyc tracking"},

@@ -72,22 +72,24 @@ func (v *vhost) deletingRules(q *management.Queue) (rules []deletingRule) {
 	}
 	effective := v.index.Queue(q.Name)
 	for _, d := range deletingArguments {
-		n, deletes := effective.Number(d.argument)
+		value, isSet := effective.Number(d.argument)
+		deletes := isSet
 		switch d.argument {
 		case topology.ArgMessageTTL:
 			own, isArgument := q.Arguments.Number(d.argument)
-			isIntendedDelay := role == RoleRung && isArgument && own == n
-			deletes = deletes && !isIntendedDelay
+			isIntendedDelay := role == RoleRung && isArgument && own == value
+			deletes = isSet && !isIntendedDelay
 		case topology.ArgDeliveryLimit:
-			n = deliveryLimitInForce(q)
-			isRead := role == RoleParked || role == RoleHold // a read that gives a message back can count as a delivery
-			deletes = n >= 0 && isRead
+			value = deliveryLimitInForce(q)
+			// Holdfast reads these queues and requeues the messages that should stay, which can count as a delivery.
+			isBrowsed := role == RoleParked || role == RoleHold
+			deletes = value >= 0 && isBrowsed
 		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
 			// Holdfast moves a message by publishing a copy. If that is refused, the original stays, and nothing is lost.
-			deletes = deletes && effective.Text(topology.ArgOverflow) != "reject-publish"
+			deletes = isSet && effective.Text(topology.ArgOverflow) != "reject-publish"
 		}
 		if deletes {
-			rules = append(rules, newDeletingRule(q, d.effect, d.argument, n))
+			rules = append(rules, newDeletingRule(q, d.effect, d.argument, value))
 		}
 	}
 	return rules

@@ -43,7 +43,8 @@ func findUnloadedRules(f *Facts) (found []Finding) {
 	var missing []alerts.Rule
 	anyIsLoaded := false
 	for _, r := range alerts.All() {
-		isNeeded := r.Broker || f.Prometheus.scrapesServices() // every site needs the rules about the broker
+		isAboutBroker := r.Broker // every site needs such a rule, even without a Holdfast service
+		isNeeded := isAboutBroker || f.Prometheus.scrapesServices()
 		if f.Prometheus.loadedRule(r.Name) != nil {
 			anyIsLoaded = true
 		} else if isNeeded {

@@ -20,11 +20,14 @@ func findMissingMetrics(f *Facts) (found []Finding) {
 			continue
 		}
 		labels, hasSeries := f.Prometheus.Labels[metric]
-		if finding, isRequired := missingMetricFinding(f.Prometheus, metric); !hasSeries && isRequired {
-			finding.Evidence = append(finding.Evidence, "rules that need it: "+strings.Join(rules, ", "))
-			found = append(found, finding)
+		if !hasSeries {
+			if finding, isRequired := missingMetricFinding(f.Prometheus, metric); isRequired {
+				finding.Evidence = append(finding.Evidence, "rules that need it: "+strings.Join(rules, ", "))
+				found = append(found, finding)
+			}
+			continue
 		}
-		if finding, lacksLabels := missingLabelFinding(metric, labels); hasSeries && lacksLabels {
+		if finding, lacksLabels := missingLabelFinding(metric, labels); lacksLabels {
 			finding.Evidence = append(finding.Evidence, "rules that use the metric: "+strings.Join(rules, ", "))
 			found = append(found, finding)
 		}
@@ -124,7 +127,8 @@ func orNone(names []string) string {
 // checks that some target watches the broker.
 func findDownTargets(f *Facts) (found []Finding) {
 	for _, t := range f.Prometheus.Targets {
-		if t.Up || !t.Ours {
+		hadHoldfastMetrics := t.Ours
+		if t.Up || !hadHoldfastMetrics {
 			continue
 		}
 		found = append(found, Finding{

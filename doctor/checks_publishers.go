@@ -58,18 +58,19 @@ func (f *Facts) unroutableEvidence(v *vhost) (severity Severity, evidence, excha
 	severity = Info
 	for _, e := range f.RabbitMQ.Exchanges {
 		was, known := before[e.Name]
-		in, out := e.In-was.In, e.Out-was.Out
-		if e.VHost != v.name || !known || in-out < minSignificantCount {
+		published, routed := e.In-was.In, e.Out-was.Out
+		if e.VHost != v.name || !known || published-routed < minSignificantCount {
 			continue
 		}
 		exchanges = append(exchanges, e.Name)
+		stoppedRouting := routed == 0 && was.Out > 0
 		switch {
 		case e.Name == "" && v.hasReplyQueues():
 			evidence = append(evidence, "published to the default exchange, with the name of a queue that does not exist: perhaps replies to clients that have gone")
 		case e.Name == "":
 			severity = Warning
 			evidence = append(evidence, "published to the default exchange, with the name of a queue that does not exist")
-		case out == 0 && was.Out > 0 && !v.leadsToQueue(e.Name): // no warning: its last subscriber may have left on purpose
+		case stoppedRouting && !v.leadsToQueue(e.Name): // no warning: its last subscriber may have left on purpose
 			evidence = append(evidence, fmt.Sprintf("exchange %q has no binding any more", e.Name))
 		default:
 			evidence = append(evidence, fmt.Sprintf("published to exchange %q", e.Name))

@@ -20,17 +20,19 @@ const stuckAfter = 10 * time.Minute
 // messages certainly loop to [findLoops].
 func findStuck(f *Facts) (found []Finding) {
 	for _, q := range f.queueDeltas() {
-		if q.now.Consumers == 0 || !q.stalled() || f.Loops[Head{q.now.VHost, q.now.Name}].Sure {
+		certainlyLoops := f.Loops[Head{q.now.VHost, q.now.Name}].Sure
+		if q.now.Consumers == 0 || !q.stalled() || certainlyLoops {
 			continue
 		}
-		evidence := q.blockingClients()
+		blockers := q.blockingClients()
+		evidence := blockers
 		stall, severity := q.stallDuration(q.path(), q.now.Totals.Finished(), q.consumerChannels(q.now)...)
 		whatConsumersDo := "hold " + count(q.now.Unacked, "unacknowledged message") + " and have finished none for " + formatAge(stall)
 		remedy := "Restart these clients. The messages that they hold return to the queue."
 		switch {
-		case len(evidence) == 0 && q.now.Unacked+q.before.Unacked > 0:
+		case len(blockers) == 0 && q.now.Unacked+q.before.Unacked > 0:
 			continue // its consumers have taken messages, but no channel is seen to be stalled on them
-		case len(evidence) == 0:
+		case len(blockers) == 0:
 			whatConsumersDo = "have been given no message for " + formatAge(stall)
 			remedy = "Restart its consumers, unless they are busy with another queue."
 			evidence = []string{count(q.now.Consumers, "consumer")}
@@ -98,7 +100,7 @@ func (q queueDelta) waitsBehindOtherQueues(channels []consumerChannel) bool {
 
 // sharedChannelAdvice returns the severity and the remedy for a queue that may just be waiting for its turn on a shared
 // channel. Until [stuckAfter], that is only a remark.
-func sharedChannelAdvice(stall time.Duration, severity Severity) (Severity, string) {
+func sharedChannelAdvice(stall time.Duration, severity Severity) (adjusted Severity, remedy string) {
 	if stall <= stuckAfter {
 		severity = Info
 	}

@@ -52,7 +52,9 @@ func hasStuckDeadLetters(before, now *management.Queue) bool {
 // between. Unlike [hasStuckDeadLetters], it finds even a single message.
 func (v *vhost) hasOverdueRetries(now *management.Queue) bool {
 	before := v.before[now.Name]
-	if role := v.roles[now.Name]; role != RoleRung && role != RoleWaiting {
+	role := v.roles[now.Name]
+	isDelayQueue := role == RoleRung || role == RoleWaiting // Holdfast's, or another library's
+	if !isDelayQueue {
 		return false
 	}
 	if before == nil || before.DeadLetter == 0 || now.DeadLetter < before.DeadLetter {

@@ -43,8 +43,12 @@ var nameSeparators = strings.NewReplacer("_", ".", "-", ".", "/", ".", ":", ".")
 // whole words, as orders.billing contains billing. Or the service of that name lists the queue in its manifest, the
 // file that says what it consumes.
 func (f *Facts) belongsTo(queue, consumer string) bool {
-	words := func(name string) string { return "." + nameSeparators.Replace(strings.ToLower(name)) + "." }
-	return strings.Contains(words(queue), words(consumer)) || slices.ContainsFunc(f.Manifests, func(m topology.Manifest) bool {
+	// With a dot on both sides of each word, a substring is a run of whole words.
+	dotted := func(name string) string { return "." + nameSeparators.Replace(strings.ToLower(name)) + "." }
+	if strings.Contains(dotted(queue), dotted(consumer)) {
+		return true
+	}
+	return slices.ContainsFunc(f.Manifests, func(m topology.Manifest) bool {
 		return m.Service == consumer && slices.ContainsFunc(m.Consumes, func(c topology.Consumption) bool { return c.Queue == queue })
 	})
 }

@@ -40,7 +40,7 @@ func (s *ServiceFacts) namespace() topology.Namespace {
 // permissionPatterns are the permissions of one user in one virtual host. They map each right to a pattern of names.
 type permissionPatterns map[string]string
 
-func (f *Facts) permissionsOf(user, vhost string) (permissionPatterns, bool) {
+func (f *Facts) permissionsOf(user, vhost string) (_ permissionPatterns, found bool) {
 	for _, p := range f.RabbitMQ.Permissions {
 		if p.User == user && p.VHost == vhost {
 			return permissionPatterns{configure: p.Configure, write: p.Write, read: p.Read}, true

@@ -170,7 +170,8 @@ func (v *vhost) isOrWasConsumed(queue string) bool {
 	if q == nil {
 		return false
 	}
-	wasConsumed := q.Totals.Automatic > 0 || q.Totals.Acked > q.Totals.Redelivered
+	hadAutoAckConsumer := q.Totals.Automatic > 0
+	wasConsumed := hadAutoAckConsumer || q.Totals.Acked > q.Totals.Redelivered
 	return v.hasService(queue) || wasConsumed
 }
 

@@ -79,8 +79,9 @@ func (f *Facts) queueDeltas() (all []queueDelta) {
 
 // stalled reports whether messages were ready in both snapshots, and none was delivered or acknowledged in between.
 func (q queueDelta) stalled() bool {
-	delta := q.delta
-	return q.before.Ready > 0 && q.now.Ready >= q.before.Ready && delta.Delivered+delta.Automatic+delta.Fetched+delta.Acked == 0
+	backlogStayed := q.before.Ready > 0 && q.now.Ready >= q.before.Ready
+	movements := q.delta.Delivered + q.delta.Automatic + q.delta.Fetched + q.delta.Acked
+	return backlogStayed && movements == 0
 }
 
 // minGapForUnacked is how far apart two snapshots must be for a check that compares a queue's unacknowledged messages

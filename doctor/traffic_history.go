@@ -110,12 +110,12 @@ func longestPause(past []management.Minute) (pause time.Duration) {
 // between the snapshots.
 func (t traffic) growingFor(path string) time.Duration {
 	past := t.history[path]
-	first := len(past) - 1
+	if len(past) == 0 {
+		return t.interval()
+	}
+	first := len(past) - 1 // walks back to the sample at which the growth began
 	for first > 0 && past[first-1].Messages < past[first].Messages {
 		first--
-	}
-	if first < 0 {
-		return t.interval()
 	}
 	return t.latest.TakenAt.Sub(past[first].At)
 }

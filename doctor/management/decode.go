@@ -12,10 +12,14 @@ import (
 // does not spoil the others.
 type object map[string]json.RawMessage
 
-func readField[T any](o object, name string) (v T) {
-	if raw, ok := o[name]; ok && json.Unmarshal(raw, &v) != nil {
-		var zero T
+func readField[T any](o object, name string) T {
+	var v, zero T
+	raw, ok := o[name]
+	if !ok {
 		return zero
+	}
+	if err := json.Unmarshal(raw, &v); err != nil {
+		return zero // and not v, which may be partly filled
 	}
 	return v
 }

@@ -50,6 +50,7 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 	if err != nil {
 		return nil, errors.Join(mistakes, err)
 	}
+	// Getenv records which variables the settings read, so that commands do not inherit them.
 	file := settings.File{Name: cmp.Or(f.file, "the program"), Getenv: func(name string) string {
 		cfg.secretVariables = append(cfg.secretVariables, name)
 		return r.Getenv(name)
@@ -71,7 +72,7 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 	err = file.Read(content, fields)
 	// A program that speaks protocol 2 needs no queue, because it may only want to publish.
 	lacksQueue := len(cfg.queues) == 0 && !cfg.program.hasProtocol2()
-	if lacksQueue && !errors.Is(err, settings.ErrSyntax) {
+	if lacksQueue && !errors.Is(err, settings.ErrSyntax) { // a file that cannot be parsed may well name a queue
 		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/consume/http.md", file.Name))
 	}
 	return cfg, errors.Join(mistakes, err)
@@ -175,7 +176,7 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	case isList:
 		_ = list.Replace(v.Texts()) // a list of strings takes any text
 	case flag.Value.Type() == "duration":
-		_ = flag.Value.Set(v.DurationText(flag.DefValue))
+		_ = flag.Value.Set(v.DurationText(flag.DefValue)) // DurationText has checked the text
 	case flag.Value.Type() == "int":
 		if err := flag.Value.Set(v.NumberText()); err != nil {
 			setFromText(flag, v) // it reports the mistake
@@ -187,6 +188,7 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	}
 }
 
+// setFromText lets the flag parse the text of v. After a mistake, it restores the flag's default.
 func setFromText(flag *pflag.Flag, v settings.Value) {
 	text := v.Text()
 	if text == "" {

@@ -70,6 +70,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	// Start what runs alongside the consumers.
 	restoreRuntime := tuneRuntime(config.queues, r.Getenv)
 	defer restoreRuntime()
+	// A policy on the broker could delete messages from the queues in which failed messages wait.
 	stopPolicyCheck := warnOfDeletingPolicies(ctx, r, config.parkedAndHoldQueues(b), logger)
 	defer stopPolicyCheck()
 	stopHealth, err := f.serveHealth(config, metrics.Mount(healthHandler(all)), logger)

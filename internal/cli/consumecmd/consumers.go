@@ -38,7 +38,7 @@ const attachPoll = 250 * time.Millisecond
 
 // awaitAttached returns when the broker has confirmed each consumer at least once, or when ctx ends.
 func (c consumers) awaitAttached(ctx context.Context) {
-	neverAttached := func(h holdfast.Health) bool { return h.ProvenAt.IsZero() }
+	neverAttached := func(h holdfast.Health) bool { return h.ProvenAt.IsZero() } // ProvenAt is the last confirmation
 	for c.any(neverAttached) {
 		if !wait.Sleep(ctx, attachPoll) {
 			return
@@ -54,7 +54,7 @@ type queueCounters struct {
 func (c consumers) counters() (all []queueCounters) {
 	for _, h := range c.health() {
 		if !c.asList {
-			h.Queue = ""
+			h.Queue = "" // a single report does not name its queue
 		}
 		all = append(all, queueCounters{h.Queue, h.Books})
 	}

@@ -41,7 +41,7 @@ func (q queueConsumer) workersDownSince() time.Time {
 // needs a restart.
 func (q queueConsumer) Check() health.Check {
 	c := q.Consumer.Check()
-	if since := q.workersDownSince(); !since.IsZero() && c.Reason.Ready() {
+	if since := q.workersDownSince(); !since.IsZero() && c.Reason.Ready() { // keep another reason for being unready
 		c.Reason = health.Outage
 		c.Since = since
 	}
@@ -86,7 +86,7 @@ func healthHandler(c consumers) http.Handler {
 			h := &all[i]
 			h.Err = ""
 			h.StuckErr = ""
-			h.Outage = ""
+			h.Outage = "" // an error's text, like the two above
 			h.OutageSince = cmp.Or(h.OutageSince, c.list[i].workersDownSince())
 			if !h.OutageSince.IsZero() {
 				h.Condition = string(condition.Outage)

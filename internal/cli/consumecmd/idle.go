@@ -10,7 +10,7 @@ import (
 
 // idleWatcher implements --until-idle: it stops the consumers once nothing has happened for a while.
 type idleWatcher struct {
-	after time.Duration // 0 means never
+	after time.Duration // how long the consumers must be idle before they are stopped; 0 means never
 	event chan struct{} // has an entry if an event has come since the timer was reset
 }
 

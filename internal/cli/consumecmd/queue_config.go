@@ -40,7 +40,7 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 		})
 		return q.config(handle), nil, err
 	}
-	timeout := cmp.Or(q.policy.Timeout, defaults.Timeout)
+	timeout := cmp.Or(q.policy.Timeout, defaults.Timeout) // --timeout 0 means the library's default
 	if q.program != nil {
 		q.programQueue = q.program.Queue(sidecar.ProgramQueueConfig{
 			Name: q.givenName, Concurrency: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,

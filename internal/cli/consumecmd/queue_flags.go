@@ -49,13 +49,13 @@ type queueFlags struct {
 	healthCheck  sidecar.Probe
 	programQueue *sidecar.ProgramQueue
 
-	declare declaration.Settings
+	declare declaration.Settings // whether and how to create the queue if it is missing
 
 	http    string
 	token   string // sent to the endpoint; from the environment
 	command string // --exec
 	passEnv []string
-	request bool
+	request bool // --request: each message is a request, whose caller waits for a reply
 	replyTo []string
 
 	// hasRequests says that a parent program answers some of this queue's messages as requests. By default such a queue

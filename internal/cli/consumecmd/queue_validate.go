@@ -14,6 +14,7 @@ import (
 // validateAndFill completes q.policy, and returns all mistakes. They quote no text value, because that may come from a
 // file and be a secret.
 func (q *queueFlags) validateAndFill() (mistakes error) {
+	// need records a mistake unless ok is true.
 	need := func(ok bool, format string, args ...any) {
 		if !ok {
 			mistakes = errors.Join(mistakes, fmt.Errorf(format, args...))

@@ -18,12 +18,12 @@ func tuneRuntime(queues []*queueFlags, getenv func(string) string) (restore func
 	if getenv("GOGC") == "" && !hasParentProgram {
 		ballast = make([]byte, heapBallast)
 	}
-	before := runtime.GOMAXPROCS(0)
+	before := runtime.GOMAXPROCS(0) // 0 only reads the value
 	if n := usefulCores(queues, runtime.NumCPU()); n < before && getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(n)
 	}
 	return func() {
-		runtime.KeepAlive(ballast)
+		runtime.KeepAlive(ballast) // keeps the ballast from being collected until now
 		runtime.GOMAXPROCS(before)
 	}
 }

@@ -65,7 +65,7 @@ func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, e
 	switch {
 	case err == nil:
 		return s, nil
-	case q.http == "":
+	case q.http == "": // so the probe was that of --exec
 		return s, cmdutil.Usagef("the command of --exec does not exist, or is not executable")
 	}
 	return s, cmdutil.WithExitCode("the service does not answer: "+err.Error(), cmdutil.ExitUnreachable)

@@ -60,8 +60,8 @@ func (p *parentProgram) refusedInput() error {
 	return nil
 }
 
-// reportAway tells the program once that its start should not wait for the broker. It does nothing once the start is
-// complete.
+// reportAway tells the program that the broker is away, so that the program's start should not wait for it. It does so
+// at most once, and not after the start is complete.
 func (p *parentProgram) reportAway(why error) {
 	if p.hasProtocol2() && p.awaitedEvents.Load() > 0 {
 		p.awayOnce.Do(func() { p.ReportAway(why) })

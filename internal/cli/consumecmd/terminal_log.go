@@ -138,6 +138,7 @@ func (l terminalLog) entryOf(record slog.Record) (e terminalEntry) {
 	return e
 }
 
+// isDetail reports whether a terminal shows this field only at level debug.
 func isDetail(key, value string) bool {
 	isPlainReason := key == "reason" && value == string(holdfast.ReasonVerdict) // the handler itself has given up on the message
 	return isPlainReason || slices.Contains(detailFields, key)
@@ -156,7 +157,7 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 	if text == "" {
 		return "", ""
 	}
-	isNew := o.known.add(queue + "\n" + fingerprint.ID(text))
+	isNew := o.known.add(queue + "\n" + fingerprint.ID(text)) // errors with the same cause have the same fingerprint
 	prefix := handlerPrefix.FindStringSubmatch(text)
 	if prefix != nil {
 		text = text[len(prefix[0]):]

@@ -73,7 +73,7 @@ func (f *LogFlags) CaptureOutput(r *cmdutil.Runtime, logger *slog.Logger) (logEr
 	if f.format != cmdutil.OutputJSON {
 		return func(err error) error { return err }
 	}
-	if !r.JSON() {
+	if !r.JSON() { // otherwise stdout is JSON already
 		r.Stdout = slog.NewLogLogger(logger.Handler(), slog.LevelInfo).Writer()
 	}
 	r.Stderr = slog.NewLogLogger(logger.Handler(), slog.LevelWarn).Writer()

@@ -62,7 +62,7 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 			return nil, files, cmdutil.Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
 		}
 		mistakes = config.Read(&settings.File{Name: name, Getenv: r.Getenv, Versions: files}, text)
-		if errors.Is(mistakes, settings.ErrSyntax) {
+		if errors.Is(mistakes, settings.ErrSyntax) { // the checks below need a file that could be parsed
 			return nil, files, cmdutil.AsUsage(mistakes)
 		}
 	}
@@ -143,7 +143,7 @@ func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
 	if coveredByFile && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
 		return
 	}
-	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"})
+	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"}) // finds or adds it
 	b.Config.URL = r.FlagOrEnv(cmp.Or(r.BrokerURL, b.Config.URL), cmdutil.BrokerVariables)
 	for _, queue := range f.Ingest {
 		b.Queues = append(b.Queues, app.Named{Name: queue, Where: app.IngestFlag})

@@ -119,6 +119,7 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		return err
 	}
 	defer p.Close()
+	// With --declare, the driver reports through the context what it creates.
 	ctx = declarelog.With(ctx, declarelog.Log{
 		Created: func(text string) { r.Notef("%s", text) },
 		Warning: func(text string) { r.Warnf("%s", text) },
@@ -165,7 +166,7 @@ func usesEmbeddedBroker(r *cmdutil.Runtime) bool {
 func (f *publishFlags) explain(err error) error {
 	var advice string
 	switch {
-	case cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrPartly):
+	case cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrPartly): // the outcome is unknown, or only some queues have it
 		advice = "the message may have arrived: to send it again, give --id with its id, " + f.message.ID
 	case cmdutil.IsAboutEmbeddedBroker(err):
 		return err

@@ -66,7 +66,7 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 // run shows the failed messages of the named queues. The web console works on a database, so run makes a temporary
 // SQLite file, into which a "mirror" copies the messages.
 func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []string) (err error) {
-	if err := checkBrokerIsGiven(r); err != nil && !f.config.IsSet(r) {
+	if err := checkBrokerIsGiven(r); err != nil && !f.config.IsSet(r) { // a file may name the broker instead
 		return err
 	}
 	folder, err := newCopyFolder(os.TempDir())

@@ -35,10 +35,10 @@ func NewHealth(r *cmdutil.Runtime) *cobra.Command {
 
 func checkHealth(ctx context.Context, r *cmdutil.Runtime, address string) error {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || strings.ContainsAny(address, "/@") {
+	if err != nil || strings.ContainsAny(address, "/@") { // in the URL below, these would make a path or a login
 		return cmdutil.Usagef("--listen and %s take a host and a port, such as %s", cmdutil.ListenVariable, defaultServeAddress)
 	}
-	if host == "" || net.ParseIP(host).IsUnspecified() {
+	if host == "" || net.ParseIP(host).IsUnspecified() { // the process listens on all interfaces
 		address = net.JoinHostPort("127.0.0.1", port)
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)

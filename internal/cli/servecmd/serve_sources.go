@@ -50,7 +50,7 @@ func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	cfg.Broker = broker
 	cfg.Broker.Namespace = r.Namespace
 	cfg.Broker.Name = "holdfast serve"
-	if store, err := f.store.Config(r); err == nil {
+	if store, err := f.store.Config(r); err == nil { // an error means that no database is named
 		cfg.Store = store
 		cfg.StoreOptional = f.store.Guessed(r) // DATABASE_URL may be another program's
 	}

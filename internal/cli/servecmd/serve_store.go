@@ -65,6 +65,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}
+	// The metrics and the handlers below outlast a reload, so each looks up the current site when it is called.
 	serverError := func() error { return s.current.Load().Trouble() }
 	closeDatabases := watchDatabases(r, metrics, service.Config.OutboxDatabase(), service.Config.Store, serverError)
 	defer closeDatabases()
@@ -100,7 +101,7 @@ func (s *storeServer) open(ctx context.Context, service *app.StoreService, previ
 			return nil, err
 		}
 	}
-	if served.pages != nil && s.flags.console == "" {
+	if served.pages != nil && s.flags.console == "" { // the console shares the address of --listen
 		served.endpoints.HandleFunc("/", s.servePage)
 	}
 	served.replaced, served.setReplaced = context.WithCancel(context.Background())
@@ -226,7 +227,7 @@ func (s *storeServer) openChanged(ctx context.Context, old *servedSite, files *s
 // service does not share with old.
 func (s *storeServer) openSuccessor(ctx context.Context, old *servedSite, service *app.StoreService) (next *servedSite, err error) {
 	consoleErr := s.flags.checkConsole(&service.Config.Console.Access)
-	inheritErr := service.Succeed(old.Service) // it fails if the change needs a restart
+	inheritErr := service.Succeed(old.Service) // takes over the connections; fails if the change needs a restart
 	err = errors.Join(consoleErr, inheritErr)
 	if err == nil {
 		next, err = s.open(ctx, service, old.Site)

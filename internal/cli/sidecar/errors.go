@@ -9,7 +9,10 @@ import (
 )
 
 var (
-	errTimeout        = handlercall.WithHint(errors.New("it took longer than --timeout allows"), handlercall.Timeout)
+	// errTimeout has a hint, by which the consumer recognizes a timeout that the sidecar has enforced itself.
+	errTimeout = handlercall.WithHint(errors.New("it took longer than --timeout allows"), handlercall.Timeout)
+
+	// errLoweredTimeout replaces errTimeout if the broker's own timeout has left less time than --timeout.
 	errLoweredTimeout = fmt.Errorf("%w (%w)", errTimeout, handlercall.ErrTimeoutLowered)
 	errLargeReply     = fmt.Errorf("the reply is larger than %d bytes", maxReply)
 )

@@ -109,7 +109,7 @@ func (c *command) exitOutcome(ctx context.Context, err error, stderr string) err
 	code := exit.ExitCode()
 	withCode := typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}
 	failed := verdictForExitCode(code).outcome(withOutput(withCode, stderr), noWait)
-	if code == exitNotExecutable || code == exitNotFound {
+	if code == exitNotExecutable || code == exitNotFound { // the shell has started, but could not run the program
 		return holdfast.Await(failed, c.probe)
 	}
 	return failed
@@ -126,7 +126,7 @@ func (c *command) probe(ctx context.Context) error {
 // programOf returns the program that a command line runs, which is its first word. If that word has shell syntax, such
 // as a quote or an assignment, programOf returns the builtin ":", which every shell has.
 func programOf(line string) string {
-	if first := strings.Fields(line)[0]; plainWord.MatchString(first) {
+	if first := strings.Fields(line)[0]; plainWord.MatchString(first) { // Exec has refused an empty line
 		return first
 	}
 	return ":"

@@ -41,8 +41,8 @@ const (
 	hungCheckAfterPass = 2 * time.Minute
 )
 
-// nextCheckAfter[n-1] is how old the newest of n open checks must be before another begins. So at most three are open.
-// A limit of one would let a single connection that never answers stop the consumer for minutes.
+// nextCheckAfter says how old the newest open check must be before a second one begins, and then before a third. There
+// is no fourth. A limit of one would let a single connection that never answers stop the consumer for minutes.
 var nextCheckAfter = []time.Duration{healthTimeout, 2 * time.Minute}
 
 var errCheckUnanswered = fmt.Errorf("the health check has not answered within %v", healthTimeout)
@@ -84,6 +84,7 @@ func (l *checkLimiter) check(ctx context.Context) error {
 	c, nextPass := l.joinOrBeginCheck()
 	usualDeadline := c.began.Add(healthTimeout)
 	slowDeadline := asked.Add(slowCheckWait)
+	// Wait until the usual deadline. If the service is known to be slow, wait on until the second.
 	for _, deadline := range []time.Time{usualDeadline, slowDeadline} {
 		select {
 		case <-c.ended:
@@ -154,8 +155,8 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 	if i < 0 { // it was abandoned
 		return
 	}
-	firstToDrop := i // the checks from here up to c leave l.open
-	l.latePass.at = time.Time{}
+	firstToDrop := i            // the checks from here up to c leave l.open
+	l.latePass.at = time.Time{} // notePassLocked sets it again if c is a late pass
 	switch {
 	case err != nil:
 		for _, earlier := range l.open[:i] {

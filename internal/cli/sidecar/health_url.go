@@ -43,7 +43,7 @@ func (e healthStatusError) Error() string {
 
 func (h *healthEndpoint) probe(ctx context.Context) error {
 	err := h.limiter.check(ctx)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil { // the caller has given up, which is nothing to log
 		return err
 	}
 	status, answered := errors.AsType[healthStatusError](err)

@@ -86,7 +86,7 @@ func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.R
 		}
 		e.needsPing.Store(false)
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx) // lets drainAndClose give up on a response that never ends
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(m.Body))
 	if err != nil {
@@ -145,7 +145,7 @@ func (e *endpoint) ping(ctx context.Context) error {
 	return nil
 }
 
-// requestError says why a request got no response, without the URL, which may carry a token.
+// requestError says why a request got no response, without quoting the URL.
 func requestError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("no answer: %w", cancelReason(ctx))
@@ -153,6 +153,7 @@ func requestError(ctx context.Context, err error) error {
 	return withoutURL(err)
 }
 
+// withoutURL removes the URL that package http puts into its errors, because a URL may carry a token.
 func withoutURL(err error) error {
 	var withURL *url.Error
 	if errors.As(err, &withURL) {

@@ -45,7 +45,7 @@ func withoutCharset(encoding string) string {
 	kept := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return slices.Contains([]string{"utf-8", "utf8", "us-ascii", "ascii", "binary"}, strings.ToLower(name))
 	})
-	if len(kept) == len(names) {
+	if len(kept) == len(names) { // it has no charset, so keep its spelling too
 		return encoding
 	}
 	return strings.Join(kept, ", ")
@@ -70,7 +70,7 @@ func isMeantAsJSON(body []byte) bool {
 // unpackedBeginning returns the first sniffedBytes of a compressed body, unpacked. It returns the whole body if that is
 // not compressed, or cannot be unpacked.
 func unpackedBeginning(body []byte, encoding string) []byte {
-	var unpacked io.Reader
+	var unpacked io.Reader // stays nil for any other encoding
 	var err error
 	switch strings.ToLower(encoding) {
 	case "gzip":

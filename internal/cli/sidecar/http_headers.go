@@ -74,7 +74,7 @@ func cloudEventHeaders(m *holdfast.Message) (headers []metadataField) {
 		switch {
 		case attribute != "datacontenttype":
 			headers = append(headers, metadataField{"Ce-" + attribute, escapeAttribute(f.value)})
-		case m.ContentType == "":
+		case m.ContentType == "": // the message's own content type wins
 			headers = append(headers, metadataField{"Content-Type", f.value})
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxReply bounds a reply, which is kept in memory.
+	// maxReply bounds the bytes of a reply, which is kept in memory.
 	maxReply = 16 << 20
 
 	// maxDrain is how much of an unused response body is read, so that its connection can be used again.
@@ -81,8 +81,8 @@ func (e *endpoint) outcomeOf(resp *http.Response) error {
 
 // statusError returns an error with the response's status and an excerpt of its body.
 func (e *endpoint) statusError(resp *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
-	if e.token != "" { // a framework's debug page may quote the request's headers, with the token
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody)) // after an error, quote what has arrived
+	if e.token != "" {                                             // a framework's debug page may quote the request's headers, with the token
 		text = bytes.ReplaceAll(text, []byte(e.token), []byte("[hidden]"))
 	}
 	var body excerpt

@@ -95,7 +95,7 @@ func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataF
 			out = append(out, metadataField{name, value})
 		case value != "": // binary, or text that the transport cannot carry
 			addWithin(&binaryRoom, name, "base64:"+base64.StdEncoding.EncodeToString([]byte(value)))
-		case name != "x-death":
+		case name != "x-death": // neither text nor bytes, so perhaps a list or a table
 			if text, ok := headerJSON(m.Headers[name]); ok {
 				addWithin(&jsonRoom, name, text)
 			}

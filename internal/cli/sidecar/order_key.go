@@ -79,7 +79,7 @@ func keyInBody(tree *content.Value, path string) (key string) {
 	for name := range strings.SplitSeq(path, ".") {
 		exact = exact.Member(name)
 	}
-	exact = cmp.Or(tree.Member(path), exact) // a single name may contain dots
+	exact = cmp.Or(tree.Member(path), exact) // a field whose name is the whole path, dots included, comes first
 	if exact != nil {
 		take(exact)
 	} else {

@@ -28,8 +28,8 @@ var (
 // If the program dies, the handlers of the messages that it was working on never return. The sidecar must then exit
 // without settling those messages, so that each of them counts a crash.
 type Program struct {
-	input  *bufio.Scanner
-	output io.Writer
+	input  *bufio.Scanner // the lines from the program
+	output io.Writer      // takes the lines for the program
 
 	// Set by Start.
 	cfg       ProgramConfig
@@ -92,6 +92,7 @@ type ProgramConfig struct {
 func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 	p.cfg = cfg
 	p.startedAt = time.Now()
+	// The sender publishes the messages that the program sends apart from its verdicts.
 	p.sender = &programSender{publisher: cfg.Publisher, answer: p.send, latest: map[sendOrder]chan struct{}{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	written := make(chan struct{})

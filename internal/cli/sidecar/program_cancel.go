@@ -28,7 +28,7 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	p.mu.Lock()
 	inv.cancelled = why
 	inv.confirm = func() { close(confirmed) }
-	p.cancels[inv.ids[0]] = inv
+	p.cancels[inv.ids[0]] = inv // an invocation goes by the id of its first message
 	p.sendLocked(fmt.Appendf(nil, `{"cancel":%q}`, inv.ids[0]))
 	p.mu.Unlock()
 	defer p.abandon(inv)
@@ -79,7 +79,7 @@ func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (ha
 	case <-time.After(p.untilOthersAreLate(inv) + stuckAfter):
 		p.End(ErrProgramStuck)
 	}
-	hangsAfter := exitWait
+	hangsAfter := exitWait // short, because with protocol 1 no verdict may come
 	if p.cfg.AnswersEveryCall {
 		hangsAfter = min(max(inv.queue.cfg.Timeout, minHangsAfter), maxHangsAfter)
 	}
@@ -119,7 +119,9 @@ func (p *Program) abandon(inv *invocation) {
 		if c, isPending := p.pending[id]; isPending {
 			c.giveResult(&workerResponse{}) // without a verdict, the cancellation decides the result
 		}
-		if !p.cfg.AnswersEveryCall { // no verdict may come, and the invocation would keep its share of the concurrency
+		if !p.cfg.AnswersEveryCall {
+			// The verdict may never come. Without this, the invocation would keep its share of the concurrency for
+			// ever.
 			p.finishLocked(id, nil)
 		}
 	}

@@ -34,10 +34,11 @@ type checkHistory struct {
 // needs a restart.
 func (p *Program) CheckHealth(ctx context.Context) error {
 	err := p.checkLimiter.check(ctx)
+	// Each check may use up one dead connection of a pool, so repeat it (see maxDeadConnections).
 	for tries := 1; p.checkHistory.isDeadConnection(err) && tries < maxDeadConnections; tries++ {
 		err = p.checkLimiter.check(ctx)
 	}
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil { // the caller has given up, so the error stays out of the history
 		return err
 	}
 	dead := p.checkHistory.isDeadConnection(err)
@@ -132,7 +133,7 @@ func (p *Program) runHealthCheck(ctx context.Context) error {
 		if resp.Error != "" {
 			return withOutput(errors.New("the health check has failed"), textfmt.WithoutCredentials(resp.Error))
 		}
-		return resp.parseErr
+		return resp.parseErr // an answer that is partly unreadable is no pass
 	case <-givenUp:
 		return errCheckUnanswered
 	case <-p.ended:

@@ -30,7 +30,7 @@ type programInput struct {
 }
 
 func parseProgramInput(line []byte) *programInput {
-	if id, ok := cutPlainDone(line); ok {
+	if id, ok := cutPlainDone(line); ok { // a fast path for the commonest line
 		return &programInput{workerResponse: workerResponse{ID: string(id), Verdict: string(done)}}
 	}
 	in := new(programInput)

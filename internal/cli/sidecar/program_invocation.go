@@ -45,7 +45,7 @@ func (p *Program) roundTrip(q *ProgramQueue, calls []*call, timeout time.Duratio
 	}
 	inv := p.sendCalls(q, calls, timeout)
 	if inv == nil {
-		<-q.slots
+		<-q.slots // frees the slot
 		for _, c := range calls {
 			c.result <- callResult{} // not sent; the handler sees that its context or the program has ended
 		}

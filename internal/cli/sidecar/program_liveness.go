@@ -46,8 +46,8 @@ type programLiveness struct {
 	nextCallAt time.Time // while deadPart is set, calls wait until then
 }
 
-// reason returns why the program needs a restart, or "". A long run of failures only suggests that, so it does not
-// count here if the queue has a health check.
+// reason returns why the program needs a restart, or "". A long run of failures is weak evidence, so it counts here
+// only for a queue that has no health check.
 func (l *programLiveness) reason() string {
 	checkReason, _ := l.program.checkHistory.state()
 	l.mu.Lock()
@@ -69,6 +69,7 @@ func (l *programLiveness) waitBefore(c *call) time.Duration {
 		if why == "" {
 			return 0
 		}
+		// Before the first report, rule out that an outage has caused the failures.
 		if excused := l.excuseIfOutage(c.ctx); excused {
 			return 0
 		}
@@ -159,7 +160,7 @@ func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
 func (l *programLiveness) addHungCalls(change int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hungCalls == 0 { // a first call is about to count as hung
+	if l.hungCalls == 0 { // change is +1; the report reads the count later, once l.mu is free
 		l.report()
 	}
 	l.hungCalls += change

@@ -81,8 +81,8 @@ func (q *ProgramQueue) sendBatches() {
 			return
 		}
 		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
-			// This message is from a failed batch, and would now run alone. But every call hangs at present, so the
-			// consumer returns it to the broker instead.
+			// This message is from a failed batch, and would now run alone. But MustGiveBack says that every call hangs
+			// at present, so the consumer returns the message to the broker instead.
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}

@@ -67,7 +67,7 @@ func (r *Replier) Check() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replyCheckTimeout)
 	defer cancel()
-	outlet, err := r.outlets.OpenOutlet(ctx, "", nil)
+	outlet, err := r.outlets.OpenOutlet(ctx, "", nil) // to the default exchange; opening it checks the permission
 	switch {
 	case err == nil:
 		r.permitted.Store(true)
@@ -93,5 +93,5 @@ func checkAddress(address string, allowed []string) error {
 
 func (r *Replier) send(ctx context.Context, request *holdfast.Message, reply workerPublication) error {
 	reply.CorrelationID = request.CorrelationID
-	return r.producer.Publish(ctx, request.ReplyTo, reply.message(nil))
+	return r.producer.Publish(ctx, request.ReplyTo, reply.message(nil)) // nil: without trace fields
 }

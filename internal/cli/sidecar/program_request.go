@@ -114,6 +114,7 @@ func (p *Program) keepReply(line *programInput) (*call, error) {
 	return c.call, nil
 }
 
+// takeReplies returns the replies that are kept for c, and makes keepReply refuse further ones.
 func (p *Program) takeReplies(c *call) lastReplies {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -22,7 +22,7 @@ const rememberedRequests = 4096
 var errMayHaveBegun = errors.New("the request may have run already, before a crash, a stop or a lost connection: replay it only if it had no effect")
 
 // mayHaveBegun reports whether an earlier delivery of m may have reached a handler, and was never settled. A request
-// that a person has replayed starts without the counts below, and so can run.
+// that a person has replayed starts without a count of crashes or deliveries, and so can run.
 func mayHaveBegun(m *holdfast.Message) bool {
 	switch {
 	case !m.Redelivered:
@@ -37,7 +37,7 @@ func mayHaveBegun(m *holdfast.Message) bool {
 }
 
 func isPositive(header any) bool {
-	n, _ := strconv.Atoi(fmt.Sprint(header))
+	n, _ := strconv.Atoi(fmt.Sprint(header)) // a missing header, or one that is no number, gives 0
 	return n > 0
 }
 
@@ -49,6 +49,8 @@ type begunRequest struct {
 
 type requestKey [sha256.Size]byte
 
+// keyOfRequest is the same for each delivery of a request. It includes the replay's id, so that a request that a person
+// has replayed counts as a new one.
 func keyOfRequest(m *holdfast.Message) requestKey {
 	return sha256.Sum256(fmt.Appendf(nil, "%q %q %q %v %x", m.ReplyTo, m.CorrelationID, m.ID, m.Headers[broker.HeaderReplayID], sha256.Sum256(m.Body)))
 }

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// restartIfFailingFor is how long such a run must last. While a service fails for all messages, the consumer keeps
-	// retrying them, for two hours by default. So the restart comes before the consumer gives up on them.
+	// restartIfFailingFor is how long a run of equal errors must last to justify a restart. While a service fails for
+	// all messages, the consumer keeps retrying them, for two hours by default. So the restart comes before the
+	// consumer gives up on them.
 	restartIfFailingFor = 30 * time.Minute
 
 	// maxTrackedErrors bounds restartEvidence.runs, which starts afresh when it is full.
@@ -90,6 +91,7 @@ func (e *restartEvidence) endRun() {
 	e.runs = nil
 }
 
+// runOf returns the run of the error with this fingerprint, and begins one if there is none.
 func (e *restartEvidence) runOf(fingerprint string, now time.Time) *errorRun {
 	if run := e.runs[fingerprint]; run != nil {
 		return run

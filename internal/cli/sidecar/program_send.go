@@ -36,7 +36,7 @@ type programSender struct {
 	answer    func(line any) // sends a line to the program
 
 	mu      sync.Mutex
-	latest  map[sendOrder]chan struct{} // for the last message of each sequence; closed when another may follow it
+	latest  map[sendOrder]chan struct{} // one for each sequence; closed when a message may follow its latest one
 	closed  bool
 	running sync.WaitGroup // grows only under mu, before closed is set
 }
@@ -45,7 +45,7 @@ type programSender struct {
 func (s *programSender) begin(line *programInput) {
 	out := &line.Message
 	out.MessageID = cmp.Or(out.MessageID, holdfast.NewMessageID())
-	out.Declare = out.Declare || line.Declare
+	out.Declare = out.Declare || line.Declare // the program may set it in the message or in the line around it
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.checkLocked(line, out); err != nil {
@@ -128,6 +128,7 @@ func (s *programSender) sendAfter(ctx context.Context, previous <-chan struct{},
 	return err
 }
 
+// report tells the program the result of the send with this id.
 func (s *programSender) report(id string, out *workerPublication, err error) {
 	line := sentLine{Sent: id, MessageID: out.MessageID}
 	if err != nil {

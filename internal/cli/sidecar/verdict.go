@@ -55,7 +55,7 @@ func (v verdict) outcome(err error, wait time.Duration) error {
 		return holdfast.Discard(err)
 	case v == suspect:
 		return holdfast.Suspect(err)
-	case wait > 0:
+	case wait > 0: // from here on, v is retry
 		return holdfast.RetryAfter(err, wait)
 	default:
 		return holdfast.Retry(err)

@@ -74,7 +74,7 @@ type Workers struct {
 
 	mu        sync.Mutex
 	ready     int           // how many workers are ready
-	err       error         // set while no worker is ready and a start has failed
+	err       error         // the outage: set while no worker is ready and a start has failed
 	down      chan struct{} // closed while err is set
 	downSince time.Time     // non-zero while err is set, and from NewWorkers until the first worker is ready
 }
@@ -124,13 +124,13 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		case w.queueFor(c) <- c:
 			switch result := <-c.result; {
 			case result.response != nil && result.response.reportsOutage() && c.outages < w.cfg.Processes:
-				// That worker may only have had a dead connection, and is now replaced. The same may be true of each
-				// other worker, so the call is repeated once for each before the outage counts.
+				// The worker says that a dependency is down. It may only have had a dead connection, and is now
+				// replaced. So may each other worker, so the call is repeated once for each before the outage counts.
 				c.outages++
 			case result.response != nil:
 				return c.outcome(result.response, w.cfg.Reply, w.cfg.Publisher)
 			case errors.Is(result.err, handlercall.ErrNotStarted):
-				return nil, result.err
+				return nil, result.err // unchanged, so that the consumer returns the message to the broker
 			case result.err != nil:
 				return nil, retry.outcome(result.err, noWait)
 			}
@@ -143,7 +143,8 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 	return nil, w.waitEndedError(ctx, c)
 }
 
-// queueFor returns the channel from which the workers take c. A call on Repeated gets a batch of its own.
+// queueFor returns the channel from which the workers take c. Calls on Fresh are batched together. A call on Repeated
+// gets a batch of its own, so that a worker's death can be blamed on it.
 func (w *Workers) queueFor(c *call) chan<- *call {
 	if c.repeated || batching.NeedsOwnBatch(c.ctx) {
 		return w.calls.Repeated
@@ -182,7 +183,7 @@ func (w *Workers) remainingOutageWait(c *call) time.Duration {
 	return w.outageWait - time.Since(cmp.Or(w.AwaySince(), time.Now()))
 }
 
-// state returns an error while no worker can start, and a channel that is closed once that is so.
+// state returns a channel that is closed when an outage begins. During an outage, err says why no worker can start.
 func (w *Workers) state() (down <-chan struct{}, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

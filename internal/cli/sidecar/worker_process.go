@@ -46,7 +46,7 @@ type process struct {
 	// stdin is the write end of the worker's stdin. We keep the read end open too, because the bytes that are left in
 	// the pipe after the worker's death show whether it has read a message.
 	stdin, stdinReadEnd *os.File
-	lines               io.Writer // writes to stdin, through fastPipe
+	lines               io.Writer // the writer for stdin, which fastPipe makes
 
 	ready         chan struct{} // closed when the worker has said that it is ready
 	exited        chan struct{} // closed when it is dead or cannot be killed, and its output has been read
@@ -117,6 +117,7 @@ func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os
 	giveUp.Stop()
 	closeAll(stdout, stderr)
 
+	// A worker that could not be killed has no ProcessState yet, but it has a killReason.
 	p.exitedCleanly = killReason == nil && cmd.ProcessState.Success()
 	if killReason != nil {
 		p.err = fmt.Errorf("the worker was killed: %w", killReason)
@@ -141,7 +142,7 @@ func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 		return
 	case <-alive.Done():
 	}
-	err := cmd.Cancel()
+	err := cmd.Cancel() // kills the process group, and shows whether that is permitted
 	if !errors.Is(err, os.ErrPermission) {
 		<-exited
 		return

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// maxLine is the longest line that a worker may print: the largest reply in base64, and 1 MiB for the other fields.
+// maxLine is the longest line that a worker may print: the largest reply in base64, which takes 4 bytes for every 3,
+// and 1 MiB for the other fields.
 const maxLine = maxReply/3*4 + 1<<20
 
 // workerResponse is a line from a worker: its verdict for one message, or the notice that it is ready. Any other output
@@ -46,6 +47,8 @@ type httpFailure struct {
 	RetryAfter string `json:"retry_after"`
 }
 
+// parseResponse parses a line that is one JSON object and nothing else. See splitResponse for a line that may have
+// more.
 func parseResponse(line []byte) workerResponse {
 	if id, ok := cutPlainDone(line); ok {
 		return workerResponse{ID: string(id), Verdict: string(done)}
@@ -119,7 +122,7 @@ func (resp *workerResponse) verdict() verdict {
 	if resp.calledBusyService() {
 		return busy
 	}
-	v, _ := parseVerdict(resp.Verdict)
+	v, _ := parseVerdict(resp.Verdict) // the method result reports an unknown word
 	return v
 }
 
@@ -145,7 +148,7 @@ func (resp *workerResponse) failure(v verdict) error {
 		kind = cmp.Or(e.Type, kind)
 		text = cmp.Or(text, e.text())
 	}
-	var output excerpt
+	var output excerpt // shortens a long text
 	_, _ = output.Write([]byte(text))
 	return withOutput(typedError{fmt.Errorf("the worker said %s", v), kind}, output.text())
 }

@@ -111,7 +111,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 		cancel()
 		switch {
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
-			// The broker does not answer, which is no fault of the message.
+			// The broker does not answer, which is no fault of the message. ErrUnknown means that no confirmation came.
 			return outage.outcome(typedError{err, "publish"}, noWait)
 		case err != nil:
 			return retry.outcome(typedError{err, "publish"}, noWait)
@@ -141,6 +141,7 @@ func (p *Publisher) send(ctx context.Context, out workerPublication) error {
 func (p *Publisher) producerFor(out workerPublication) (producer *holdfast.Producer, kept bool, err error) {
 	declared, err := out.declared()
 	if err != nil {
+		// The error names command-line flags, but a worker gives these settings as JSON fields.
 		return nil, false, errors.New(declaration.WithSettingNames(err.Error()))
 	}
 	key := producerKey{exchange: out.Exchange, queue: out.Queue}

@@ -81,8 +81,8 @@ func (a *processAnswers) mayBeBrokenFor(c *call) bool {
 // when most messages fail, and then tries single messages, its probes. A worker that an earlier failure has broken
 // would fail them all. The caller has checked that the last verdict was a failure.
 //
-// The brake may ignore poison messages (the verdicts park and malformed). If those were the worker's only failures, it
-// then stays, because a new start after each would delay the good messages behind them.
+// The brake may ignore poison messages (the verdicts park and malformed). If it does, a worker that has failed only on
+// poison is kept, because a new start after each poison message would delay the good messages behind it.
 func (a *processAnswers) maySpoilProbe(c *call) bool {
 	probe, isProbe := handlercall.BrakeProbeOf(c.ctx)
 	return isProbe && (a.failedBeyondPoison || !probe.IgnoresPoison)

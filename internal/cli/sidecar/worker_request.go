@@ -16,10 +16,10 @@ type workerRequest struct {
 	ID   string `json:"id"`
 	Body []byte `json:"body"`
 
-	Attempt         int               `json:"attempt"`
-	Try             int               `json:"try"`
-	Lap             int               `json:"lap"`
-	Redelivered     bool              `json:"redelivered"`
+	Attempt         int               `json:"attempt"`     // counts against the message's limit of attempts
+	Try             int               `json:"try"`         // the number of this call within the attempt
+	Lap             int               `json:"lap"`         // how many holds (long waits in the broker) it has been through
+	Redelivered     bool              `json:"redelivered"` // by the broker, or for another try
 	Queue           string            `json:"queue"`
 	Headers         map[string]string `json:"headers"`
 	Exchange        string            `json:"exchange,omitempty"`

@@ -38,7 +38,7 @@ func (w *Workers) supervise(ctx context.Context) {
 			continue
 		}
 		for _, c := range slot.takeCarriedOver() {
-			c.finish(callResult{}) // this slot has no worker for it
+			c.finish(callResult{}) // this slot has no worker for it; an empty result makes Handle queue it again
 		}
 		if ctx.Err() != nil {
 			return
@@ -112,8 +112,8 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			return worked || time.Since(began) >= w.minUptime
 		}
 		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
-			// This message is from a failed batch, and would now run alone. But every call hangs at present, so the
-			// consumer returns it to the broker instead.
+			// This message is from a failed batch, and would now run alone. But MustGiveBack says that every call hangs
+			// at present, so the consumer returns the message to the broker instead.
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}
@@ -171,6 +171,7 @@ func (slot *workerSlot) settleUnanswered(c *call, p *process, toBlame, worked bo
 	}
 }
 
+// finish stops watching the context of c, and hands the result to the Handle that waits for it.
 func (c *call) finish(result callResult) {
 	c.unwatch()
 	c.result <- result

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
+// takeover is one run of the command, with its operand and flags.
 type takeover struct {
 	*cmdutil.Runtime
 	queue                      string

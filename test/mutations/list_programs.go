@@ -53,7 +53,7 @@ var programMutations = []mutation{
 		name: "timeout-kills-other-queue", part: sidecar,
 		harm: "One queue's timeout kills a program that works for another.",
 		file: "internal/cli/sidecar/program_cancel.go",
-		from: "p.untilOthersAreLate(inv) + ",
+		from: "p.untilOtherQueuesTimeOut(inv) + ",
 		to:   "",
 		pkg:  "internal/cli/sidecar", test: "TestProgram_a_timeout_waits_for_another_queues_work",
 	},

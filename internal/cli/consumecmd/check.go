@@ -18,7 +18,11 @@ const checkTimeout = 30 * time.Second
 // check implements consume --check. It must change nothing, so it cannot attach a consumer, which would declare queues.
 // It lists what it could not check for that reason.
 func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig) error {
-	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkDeletingPolicies(ctx, r, c.parkedAndHoldQueues(b)), checkServe(ctx, r, b, serve, c.queues))
+	err := errors.Join(
+		checkQueuesExist(ctx, r, b, c.queues),
+		checkDeletingPolicies(ctx, r, c.parkedAndHoldQueues(b)), // broker policies that would delete failed messages
+		checkServe(ctx, r, b, serve, c.queues),
+	)
 	if c.store != nil {
 		err = errors.Join(err, c.store.Check(ctx, r))
 	}
@@ -38,7 +42,7 @@ func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Bro
 	return nil
 }
 
-func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []*queueFlags) (all error) {
+func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []*queueFlags) (problems error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, q := range queues {
@@ -48,18 +52,18 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 		case err == nil:
 			r.Notef("%s exists; messages there now: %d", q.name, depth.Messages)
 		case errors.Is(err, broker.ErrUnsupported):
-			noteUncounted(ctx, r, b, q.name)
+			noteExistenceOnly(ctx, r, b, q.name)
 		case cmdutil.IsAny(err, broker.ErrMissing, broker.ErrMismatch):
-			all = errors.Join(all, err)
+			problems = errors.Join(problems, err)
 			continue // checkStart would only repeat it
 		case cmdutil.IsAny(err, broker.ErrUnreachable, broker.ErrCredentials):
-			return errors.Join(all, err) // the other queues would say the same
+			return errors.Join(problems, err) // the other queues would say the same
 		default:
-			all = errors.Join(all, err)
+			problems = errors.Join(problems, err)
 		}
-		all = errors.Join(all, checkStart(ctx, r, b, q))
+		problems = errors.Join(problems, checkStart(ctx, r, b, q))
 	}
-	return all
+	return problems
 }
 
 // checkStart asks the driver whether a consumer of q could start, without starting one. Some drivers can check only the
@@ -79,8 +83,8 @@ func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueF
 	return nil
 }
 
-// noteUncounted says whether a queue exists, on a broker that cannot count its messages.
-func noteUncounted(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue string) {
+// noteExistenceOnly says whether a queue exists, on a broker that cannot count its messages.
+func noteExistenceOnly(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue string) {
 	if _, err := broker.DescribeQueue(ctx, b, queue); err != nil {
 		r.Notef("%s was not checked: this broker cannot count its messages", queue)
 		return

@@ -35,14 +35,14 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		}
 		return &consumeConfig{queues: []*queueFlags{f.queue}}, f.queue.validateAndFill()
 	}
-	conflict := "--config: the file describes each queue"
+	modeAndReason := "--config: the file describes each queue"
 	if f.stdio {
-		conflict = "--stdio: it is a setting of each queue"
+		modeAndReason = "--stdio: it is a setting of each queue"
 	}
 	var mistakes error
 	flags.Visit(func(flag *pflag.Flag) { // the flags that were given
 		if flag.Name == "queue" || f.queue.flags.Lookup(flag.Name) != nil {
-			mistakes = errors.Join(mistakes, fmt.Errorf("--%s cannot be used with %s", flag.Name, conflict))
+			mistakes = errors.Join(mistakes, fmt.Errorf("--%s cannot be used with %s", flag.Name, modeAndReason))
 		}
 	})
 	cfg := &consumeConfig{}
@@ -94,9 +94,9 @@ func (f *consumeFlags) loadSettings(c *consumeConfig, r *cmdutil.Runtime) (conte
 	return content, nil
 }
 
-func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, flag *T, value T) {
+func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, target *T, value T) {
 	if !flags.Changed(name) {
-		*flag = value
+		*target = value
 	}
 }
 
@@ -116,7 +116,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		q.addBackoffAlias(fields)
 		if c.program != nil {
 			fields["has_requests"] = func(v settings.Value) { q.hasRequests = v.Bool() }
-			refuseByName(v, fields)
+			quoteUnknownSettings(v, fields)
 		}
 		v.Fields(fields)
 		if err := q.validateAndFill(); err != nil {
@@ -144,10 +144,10 @@ func (q *queueFlags) addBackoffAlias(fields settings.Fields) {
 	fields[alias] = fields["backoff"]
 }
 
-// refuseByName makes the error for an unknown setting of v quote the setting's name. Usually that error has only a line
-// number, because a typing error can turn a password into a name. But a program sends all its settings in one line, so
-// the number would not help. Only a name that looks like that of a setting is quoted.
-func refuseByName(v settings.Value, fields settings.Fields) {
+// quoteUnknownSettings makes the error for an unknown setting of v quote the setting's name. Usually that error has
+// only a line number, because a typing error can turn a password into a name. But a program sends all its settings in
+// one line, so the number would not help. Only a name that looks like that of a setting is quoted.
+func quoteUnknownSettings(v settings.Value, fields settings.Fields) {
 	v.Each(func(name string, _, _ settings.Value) {
 		if fields[name] == nil && plainName.MatchString(name) {
 			fields[name] = func(v settings.Value) { v.Fail("is not a setting of a queue: see docs/consume/http.md") }

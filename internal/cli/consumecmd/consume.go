@@ -69,17 +69,17 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 
 // run checks the settings, opens the broker and consumes.
 func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
-	logger, mistakes := f.log.Logger(r)
+	logger, logFlagsErr := f.log.Logger(r)
 	config, err := f.config(cmd.Flags(), r)
-	if errors.Is(err, errOnlyMasked) { // a parent program has only wanted the credentials in one text masked
+	if errors.Is(err, errOnlyAskedToMask) { // a parent program has started us just to mask credentials in a text
 		return nil
 	}
-	if f.stdio && mistakes == nil {
+	if f.stdio && logFlagsErr == nil {
 		// The sidecar shares stderr with its program, so all its output must have the log's format.
-		logError := f.log.CaptureOutput(r, logger)
-		defer func() { err = logError(err) }()
+		logFinalError := f.log.CaptureOutput(r, logger)
+		defer func() { err = logFinalError(err) }()
 	}
-	if err := errors.Join(mistakes, err); err != nil {
+	if err := errors.Join(logFlagsErr, err); err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	if config.program.hasProtocol2() { // false without a parent program

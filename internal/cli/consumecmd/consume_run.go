@@ -32,12 +32,12 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	}
 	defer metrics.Shutdown()
 	idle := newIdleWatcher(f.untilIdle)
-	all := consumers{asList: f.file != "" || f.stdio}
+	queueConsumers := consumers{asList: f.file != "" || f.stdio}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	disconnect := f.connectQueues(ctx, r, b, config)
 	defer disconnect()
-	work := []func(context.Context) error{awaitStop}
+	tasks := []func(context.Context) error{awaitStop}
 	for _, q := range config.queues {
 		cfg, workers, err := q.buildConsumerConfig(config.secretVariables, logger)
 		if err != nil {
@@ -57,10 +57,10 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 			return cmdutil.AsUsage(err)
 		}
 		metrics.Watch(consumer)
-		added := queueConsumer{consumer, workers, q.programQueue}
-		all.list = append(all.list, added)
-		work = append(work, func(ctx context.Context) error {
-			return q.run(ctx, added, config.secretVariables, logger)
+		ofThisQueue := queueConsumer{consumer, workers, q.programQueue}
+		queueConsumers.list = append(queueConsumers.list, ofThisQueue)
+		tasks = append(tasks, func(ctx context.Context) error {
+			return q.run(ctx, ofThisQueue, config.secretVariables, logger)
 		})
 	}
 	if f.checkOnly {
@@ -73,30 +73,32 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	// A policy on the broker could delete messages from the queues in which failed messages wait.
 	stopPolicyCheck := warnOfDeletingPolicies(ctx, r, config.parkedAndHoldQueues(b), logger)
 	defer stopPolicyCheck()
-	stopHealth, err := f.serveHealth(config, metrics.Mount(healthHandler(all)), logger)
+	stopHealth, err := f.serveHealth(config, metrics.Mount(healthHandler(queueConsumers)), logger)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	defer stopHealth()
-	idle.start(ctx, all, stop)
+	idle.start(ctx, queueConsumers, stop)
 	if f.stdio {
-		watcher := programWatcher{parentProgram: config.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}
+		watcher := programWatcher{parentProgram: config.program, consumers: queueConsumers, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}
 		endWatcher := watcher.start()
 		defer endWatcher()
 	}
 
 	err = config.run(ctx, r, outboxcmd.Sidecar{
-		Broker: b, Logger: logger, Telemetry: metrics, AwaitAttached: all.awaitAttached,
+		Broker: b, Logger: logger, Telemetry: metrics, AwaitAttached: queueConsumers.awaitAttached,
 		Consume: func(ctx context.Context) error {
 			// The outbox's relay can end this inner ctx. The parent program's queues watch only the outer ctx, so end
 			// that too.
-			defer context.AfterFunc(ctx, stop)()
-			return daemon.RunUntilOneEnds(ctx, work)
+			unwatch := context.AfterFunc(ctx, stop)
+			defer unwatch()
+			return daemon.RunUntilOneEnds(ctx, tasks)
 		},
 	})
-	printErr := printCounters(r, all)
-	err = cmp.Or(err, printErr, config.program.refusedInput())
-	if err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
+	printErr := printCounters(r, queueConsumers)
+	err = cmp.Or(err, printErr, config.program.lineTooLongError())
+	isBraked := func(h holdfast.Health) bool { return h.Braked != "" }
+	if err == nil && f.untilIdle > 0 && queueConsumers.any(isBraked) {
 		return errBraked
 	}
 	return err

@@ -68,11 +68,12 @@ func printCounters(r *cmdutil.Runtime, c consumers) (err error) {
 			err = cmp.Or(err, r.EmitJSON(counts))
 			continue
 		}
+		var prefix string
 		if c.asList {
-			counts.Queue = render.Printable(counts.Queue) + ": "
+			prefix = render.Printable(counts.Queue) + ": "
 		}
 		_, printErr := fmt.Fprintf(r.Stdout, "%sreceived %d: done %d, delayed %d, held %d, parked %d, discarded %d, given back %d, in flight %d\n",
-			counts.Queue, counts.Received, counts.Done, counts.Delayed, counts.Held, counts.Parked, counts.Discarded, counts.Released, counts.InFlight)
+			prefix, counts.Received, counts.Done, counts.Delayed, counts.Held, counts.Parked, counts.Discarded, counts.Released, counts.InFlight)
 		err = cmp.Or(err, printErr)
 	}
 	return err

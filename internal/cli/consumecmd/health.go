@@ -54,14 +54,14 @@ func (q queueConsumer) Check() health.Check {
 // programHealth answers a parent program that asks for the health. It says what /health/live and /health/ready would,
 // with the reason of the worst queue.
 func (c consumers) programHealth() sidecar.ProgramHealth {
-	all := sidecar.ProgramHealth{Live: true, Ready: true}
-	for _, one := range c.list {
-		check := one.Check()
-		if all.Live && !check.Reason.Ready() { // once a queue is not live, no other is worse
-			all = sidecar.ProgramHealth{Live: check.Reason.Alive(), Reason: check.Name + ": " + one.explain(check.Reason)}
+	worst := sidecar.ProgramHealth{Live: true, Ready: true}
+	for _, queue := range c.list {
+		check := queue.Check()
+		if worst.Live && !check.Reason.Ready() { // once a queue is not live, no other is worse
+			worst = sidecar.ProgramHealth{Live: check.Reason.Alive(), Ready: false, Reason: check.Name + ": " + queue.explain(check.Reason)}
 		}
 	}
-	return all
+	return worst
 }
 
 // explain returns the reason as a text for the program. The only error that it quotes is that of the program's own
@@ -80,10 +80,10 @@ func (q queueConsumer) explain(reason health.Symptom) string {
 func healthHandler(c consumers) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		all := c.health()
+		reports := c.health()
 		code := http.StatusOK
-		for i := range all {
-			h := &all[i]
+		for i := range reports {
+			h := &reports[i]
 			h.Err = ""
 			h.StuckErr = ""
 			h.Outage = "" // an error's text, like the two above
@@ -96,11 +96,11 @@ func healthHandler(c consumers) http.Handler {
 				code = http.StatusServiceUnavailable
 			}
 		}
-		daemon.WriteJSON(w, code, objectOrList(c, all))
+		daemon.WriteJSON(w, code, objectOrList(c, reports))
 	})
 	var checkers []health.Checker
-	for _, one := range c.list {
-		checkers = append(checkers, one)
+	for _, queue := range c.list {
+		checkers = append(checkers, queue)
 	}
 	app.HandleProbes(mux, health.Readiness(checkers...), health.Liveness(checkers...))
 	mux.HandleFunc("GET /books", func(w http.ResponseWriter, _ *http.Request) {
@@ -110,9 +110,9 @@ func healthHandler(c consumers) http.Handler {
 }
 
 // objectOrList returns the reports of all queues, or the only one if the queue was given by flags.
-func objectOrList[T any](c consumers, all []T) any {
+func objectOrList[T any](c consumers, reports []T) any {
 	if c.asList {
-		return all
+		return reports
 	}
-	return all[0]
+	return reports[0]
 }

@@ -35,24 +35,24 @@ func (k *knownErrors) add(key string) (isNew bool) {
 	return true
 }
 
-// errorLine summarizes a stack trace in one line: the error that was raised last, and its root cause if that differs.
-func errorLine(trace string) string {
+// summarizeTrace returns one line with the error that was raised last, and its root cause if that differs.
+func summarizeTrace(trace string) string {
 	raised := fingerprint.RaisedLine(trace)
 	if strings.Contains(trace, "\n    at ") && strings.Contains(trace, "\nCaused by: ") {
 		// In a JavaScript trace with causes, the error that was raised last is in the first line.
 		raised, _, _ = strings.Cut(trace, "\n")
 	}
-	cause := fingerprint.Line(trace)
-	if strings.Contains(cause, strings.TrimSuffix(raised, ":")) {
-		return shortened(cause)
+	rootCause := fingerprint.Line(trace)
+	if strings.Contains(rootCause, strings.TrimSuffix(raised, ":")) {
+		return cutToSummaryLength(rootCause)
 	}
-	if strings.Contains(raised, cause) {
-		return shortened(raised)
+	if strings.Contains(raised, rootCause) {
+		return cutToSummaryLength(raised)
 	}
-	return shortened(raised + ", from " + cause)
+	return cutToSummaryLength(raised + ", from " + rootCause)
 }
 
-func shortened(line string) string {
+func cutToSummaryLength(line string) string {
 	characters := []rune(line)
 	if len(characters) <= maxErrorSummary {
 		return line

@@ -36,9 +36,10 @@ func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) 
 func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
 	if q.flags.Changed("http") {
 		handle, err := sidecar.HTTP(sidecar.HTTPConfig{
-			URL: q.http, Token: q.token, Concurrency: q.concurrency, Reply: q.request, HoldsRefused: q.flags.Changed("hold"),
+			URL: q.http, Token: q.token, Concurrency: q.concurrency, Reply: q.request,
+			HoldsRefused: q.flags.Changed("hold"), // with --hold, a 429 or 503 without Retry-After is held too
 		})
-		return q.config(handle), nil, err
+		return q.baseConfig(handle), nil, err
 	}
 	timeout := cmp.Or(q.policy.Timeout, defaults.Timeout) // --timeout 0 means the library's default
 	if q.program != nil {
@@ -52,23 +53,23 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 	command := q.execConfig(secrets)
 	if !q.worker {
 		handle, err := sidecar.Exec(command)
-		return q.config(handle), nil, err
+		return q.baseConfig(handle), nil, err
 	}
 	workers, err := sidecar.NewWorkers(sidecar.WorkerConfig{
 		ExecConfig: command, Processes: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
-		Timeout: timeout, StartTimeout: max(timeout, defaultTimeout), Logger: logger.With("queue", q.name),
+		Timeout: timeout, StartTimeout: max(timeout, defaultCallTimeout), Logger: logger.With("queue", q.name),
 		RawOutput: q.rawOutput, Publisher: q.publisher,
 	})
 	return q.configWithOwnTimeout(timeout, workers.Handle), workers, err
 }
 
-// config returns the part of a consumer's configuration that is the same for each kind of handler.
-func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
+// baseConfig returns the part of a consumer's configuration that is the same for each kind of handler.
+func (q *queueFlags) baseConfig(handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{
 		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.maxInFlight(), SensitiveKeys: q.sensitiveKeys,
-		Prefetch: cmp.Or(q.prefetch, q.usualPrefetch()), Declare: q.declaration(), Rate: q.rate,
+		Prefetch: cmp.Or(q.prefetch, q.prefetchByDefault()), Declare: q.declaration(), Rate: q.rate,
 	}
-	if !q.choosesParking() {
+	if !q.userChoseParking() {
 		// Ladder is the backoff. nil gives the same default delays, but leaves the parking to the library.
 		cfg.Policy.Ladder = nil
 	}
@@ -86,11 +87,11 @@ func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	return cfg
 }
 
-// configWithOwnTimeout is config for workers and programs, whose handlers enforce --timeout themselves. The consumer's
-// own timeout must then be much longer, because a message may also wait for a free worker, or run again after its batch
-// has failed.
+// configWithOwnTimeout is baseConfig for workers and programs, whose handlers enforce --timeout themselves. The
+// consumer's own timeout must then be much longer, because a message may also wait for a free worker, or run again
+// after its batch has failed.
 func (q *queueFlags) configWithOwnTimeout(timeout time.Duration, handle sidecar.Handler) holdfast.ConsumerConfig {
-	cfg := q.config(handle)
+	cfg := q.baseConfig(handle)
 	cfg.Policy.Timeout = batching.MessageTimeout(timeout, defaults.Timeout, maxTimeout)
 	return cfg
 }
@@ -111,9 +112,9 @@ func (q *queueFlags) declaration() *holdfast.Declaration {
 // maxInFlight is how many messages can be worked on at once.
 func (q *queueFlags) maxInFlight() int { return cmp.Or(q.concurrency, 1) * max(q.batch, 1) }
 
-// usualPrefetch returns the prefetch without --prefetch: twice as many messages as can run at once, but at least the
-// library's default. A low --rate reduces it.
-func (q *queueFlags) usualPrefetch() int {
+// prefetchByDefault returns the prefetch without --prefetch: twice as many messages as can run at once, but at least
+// the library's default. A low --rate reduces it.
+func (q *queueFlags) prefetchByDefault() int {
 	size := min(max(2*q.maxInFlight(), defaultPrefetch), maxPrefetch)
 	return ratelimit.Prefetch(q.rate, size, q.maxInFlight())
 }
@@ -130,17 +131,17 @@ func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) 
 	return nil, nil
 }
 
-// choosesParking reports whether the user has given a setting that decides when a message is parked, that is, moved to
-// the queue for failed messages. If not, the library decides after the last attempt. It parks the message if the
+// userChoseParking reports whether the user has given a setting that decides when a message is parked, that is, moved
+// to the queue for failed messages. If not, the library decides after the last attempt. It parks the message if the
 // service works for other messages, and otherwise keeps trying it at long intervals.
-func (q *queueFlags) choosesParking() bool {
-	return q.backoff != "" || q.flags.Changed("exhausted") || q.choosesBrake()
+func (q *queueFlags) userChoseParking() bool {
+	return q.backoff != "" || q.flags.Changed("exhausted") || q.userChoseBrake()
 }
 
 // mayBrake reports whether the brake may pause this queue when most messages fail. A pause would leave the callers of
 // requests waiting, so a queue that has requests gets a brake only if the user has asked for one.
-func (q *queueFlags) mayBrake() bool { return !q.hasRequests || q.choosesBrake() }
+func (q *queueFlags) mayBrake() bool { return !q.hasRequests || q.userChoseBrake() }
 
-func (q *queueFlags) choosesBrake() bool {
+func (q *queueFlags) userChoseBrake() bool {
 	return slices.ContainsFunc([]string{"brake", "brake-min", "brake-window", "brake-probe"}, q.flags.Changed)
 }

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// defaultTimeout limits one call of the service. The library gives a handler in Go 25 minutes, but the sidecar
+	// defaultCallTimeout limits one call of the service. The library gives a handler in Go 25 minutes, but the sidecar
 	// trusts another process less.
-	defaultTimeout = time.Minute
+	defaultCallTimeout = time.Minute
 
 	// These three equal the library's default prefetch, and its limits for the prefetch and the timeout.
 	defaultPrefetch = 100
@@ -103,12 +103,12 @@ func newQueueFlags(name string) *queueFlags {
 	flags.BoolVar(&q.strictOrder, "strict-order", false, "let later messages of a key wait while an earlier one is retried (docs/consume/order.md)")
 	flags.StringArrayVar(&q.sensitiveKeys, "sensitive-keys", nil, "discard messages whose original key matches this `GLOB` instead of parking them (repeatable; queue:NAME matches a whole queue); use it for messages that carry a token or password")
 	q.declare.Add(flags)
-	q.addPolicy()
-	q.addBrake()
+	q.addPolicyFlags()
+	q.addBrakeFlags()
 	return q
 }
 
-func (q *queueFlags) addPolicy() {
+func (q *queueFlags) addPolicyFlags() {
 	flags := q.flags
 	p := &q.policy
 	flags.StringVar(&q.backoff, "backoff", "", "the `DELAYS` between attempts, one for each retry; default "+cmdutil.FormatBackoff(holdfast.Policy{Ladder: defaults.Backoff()})+
@@ -117,11 +117,11 @@ func (q *queueFlags) addPolicy() {
 	flags.IntVar(&p.Laps, "laps", defaults.Laps, "how many holds a message may go through before it is parked")
 	flags.IntVar(&p.Crashes, "crashes", defaults.Crashes, "how many crashes a message may cause before it is parked without running again")
 	flags.IntVar(&p.Tries, "tries", 1, "how many calls one attempt makes, a fraction of a second apart")
-	flags.DurationVar(&p.Timeout, "timeout", defaultTimeout, "how long one call may take")
+	flags.DurationVar(&p.Timeout, "timeout", defaultCallTimeout, "how long one call may take")
 	flags.StringVar(&q.exhausted, "exhausted", "park", "what to do with a message after its last attempt: park or hold; without this flag, --backoff and the brake's flags, it is held while the service fails for others too")
 }
 
-func (q *queueFlags) addBrake() {
+func (q *queueFlags) addBrakeFlags() {
 	flags := q.flags
 	b := &q.brake
 	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: pause the consumer when more than this `SHARE` of the messages fail; 0 turns it off; without the brake's flags, --strict-order and sensitive keys, park and malformed count only as 404 or 415")

@@ -44,7 +44,7 @@ func TestWithheldVariablesAreNamed(t *testing.T) {
 	}
 	var log strings.Builder
 	environ := []string{"DATABASE_URL=secret", "PGPASSWORD=secret", "HOLDFAST_BROKER=secret", "SHOP=secret", "HOME=/"}
-	q.logWithheld(environ, []string{"SHOP"}, slog.New(slog.NewTextHandler(&log, nil)))
+	q.warnOfWithheldVariables(environ, []string{"SHOP"}, slog.New(slog.NewTextHandler(&log, nil)))
 	if !strings.HasSuffix(log.String(), " variables=DATABASE_URL,SHOP\n") {
 		t.Error(log.String())
 	}
@@ -59,7 +59,7 @@ func TestOnlyChosenSettingsGiveTheLibraryASchedule(t *testing.T) {
 		if err := errors.Join(q.flags.Parse(strings.Fields("--exec x "+flags)), q.validateAndFill()); err != nil {
 			t.Fatal(err)
 		}
-		if ladder := q.config(nil).Policy.Ladder; (ladder != nil) != chosen {
+		if ladder := q.baseConfig(nil).Policy.Ladder; (ladder != nil) != chosen {
 			t.Errorf("%q gives the schedule %v", flags, ladder)
 		}
 	}

@@ -13,13 +13,17 @@ import (
 
 // run runs the queue's consumer and its workers, if it has any.
 func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
-	service := handlercall.Service{Reachable: q.reachabilityProbe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesBrake(), BrokerID: q.brokerID}
-	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0
+	// The consumer's public configuration has no fields for these facts, so they travel in its context.
+	service := handlercall.Service{
+		Reachable: q.reachabilityProbe(secrets, consumer.workers), BatchSize: q.batch,
+		BrakeIsDefault: !q.userChoseBrake(), BrokerID: q.brokerID,
+	}
+	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0 // --rate can reduce the prefetch too
 	if q.program != nil && q.program.wantsParked {
 		service.OnParked = q.programQueue.ReportParked
 	}
-	q.logWithheld(os.Environ(), secrets, logger)
-	q.warnOfOwnBackoff(logger)
+	q.warnOfWithheldVariables(os.Environ(), secrets, logger)
+	q.warnOfBackoffWithoutExhausted(logger)
 	if consumer.workers != nil {
 		stopWorkers := consumer.workers.Start()
 		defer stopWorkers()
@@ -41,9 +45,9 @@ func (q *queueFlags) reachabilityProbe(secrets []string, workers *sidecar.Worker
 	return sidecar.ExecProbe(q.execConfig(secrets))
 }
 
-// logWithheld warns of the environment variables that the command does not inherit, because they may hold credentials.
-// It leaves out Holdfast's own.
-func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger) {
+// warnOfWithheldVariables warns of the environment variables that the command does not inherit, because they may hold
+// credentials. It leaves out Holdfast's own.
+func (q *queueFlags) warnOfWithheldVariables(environ, secrets []string, logger *slog.Logger) {
 	withheld := q.execConfig(secrets).Without
 	var names []string
 	for _, entry := range environ {
@@ -57,9 +61,9 @@ func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger)
 	}
 }
 
-// warnOfOwnBackoff warns if the user has given --backoff without --exhausted. During an outage, each message then goes
-// to the queue for failed messages after its last attempt. By default it would wait for the service.
-func (q *queueFlags) warnOfOwnBackoff(logger *slog.Logger) {
+// warnOfBackoffWithoutExhausted warns that with --backoff alone, an outage sends each message to the queue for failed
+// messages after its last attempt. By default the message would wait for the service.
+func (q *queueFlags) warnOfBackoffWithoutExhausted(logger *slog.Logger) {
 	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
 		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)
 	}

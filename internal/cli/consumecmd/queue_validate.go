@@ -31,11 +31,12 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 	need(0 <= q.brake.Share && q.brake.Share < 1, "--brake must be a share of the messages, such as 0.5, or 0 for none, not %v", q.brake.Share)
 	need(q.exhausted == "park" || q.exhausted == "hold", "--exhausted must be park or hold")
 	q.policy.HoldExhausted = q.exhausted == "hold"
-	var err error
-	q.policy.Ladder, err = cmdutil.ParseBackoff(q.backoff, q.request)
+	var backoffErr error
+	q.policy.Ladder, backoffErr = cmdutil.ParseBackoff(q.backoff, q.request) // Ladder is the backoff's delays
+	// Only the errors matter here. buildConsumerConfig makes these two values again.
 	_, orderErr := sidecar.OrderKey(q.orderBy, nil)
 	_, declareErr := q.declare.ForQueue()
-	return errors.Join(mistakes, err, orderErr, declareErr, q.checkLimits(), q.checkURL(), q.checkHealthURL())
+	return errors.Join(mistakes, backoffErr, orderErr, declareErr, q.checkLimits(), q.checkURL(), q.checkHealthURL())
 }
 
 // checkHandler checks the flags that say who handles the messages.
@@ -56,7 +57,7 @@ func (q *queueFlags) checkHandler(need func(ok bool, format string, args ...any)
 // checkLimits lets the library check its own limits, by building a consumer that never runs. Such a consumer does not
 // use its broker.
 func (q *queueFlags) checkLimits() error {
-	cfg := q.config(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, nil })
+	cfg := q.baseConfig(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, nil })
 	_, err := holdfast.NewConsumer(unopenedBroker{}, cfg)
 	return err
 }

@@ -14,8 +14,8 @@ import (
 // then silently delete them. consume --check fails for such a policy, and a normal start warns of it.
 
 const (
-	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, holdfast serve can save the parked messages, but not those that are held or wait for a retry"
-	removalsUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
+	deletingPolicyRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, holdfast serve can save the parked messages, but not those that are held or wait for a retry"
+	deletingPolicyUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
 )
 
 func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (queues []string) {
@@ -27,15 +27,15 @@ func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (queues []string) {
 }
 
 // checkDeletingPolicies returns an error for each policy that deletes messages from these queues.
-func checkDeletingPolicies(ctx context.Context, r *cmdutil.Runtime, queues []string) (all error) {
-	found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
+func checkDeletingPolicies(ctx context.Context, r *cmdutil.Runtime, queues []string) (problems error) {
+	warnings, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
 	if err != nil {
-		r.Warnf("%s (%v)", removalsUnknown, err)
+		r.Warnf("%s (%v)", deletingPolicyUnknown, err)
 	}
-	for _, sentence := range found {
-		all = errors.Join(all, cmdutil.Usagef("%s: %s", sentence, removalsRemedy))
+	for _, sentence := range warnings {
+		problems = errors.Join(problems, cmdutil.Usagef("%s: %s", sentence, deletingPolicyRemedy))
 	}
-	return all
+	return problems
 }
 
 // warnOfDeletingPolicies logs a warning for each such policy. It works in the background, so that a slow management API
@@ -48,12 +48,12 @@ func warnOfDeletingPolicies(ctx context.Context, r *cmdutil.Runtime, queues []st
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
+		warnings, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, queues)
 		if err != nil && ctx.Err() == nil {
-			logger.Info("holdfast: "+removalsUnknown, "why", err)
+			logger.Info("holdfast: "+deletingPolicyUnknown, "why", err)
 		}
-		for _, sentence := range found {
-			logger.Warn("holdfast: parked or held messages can be lost", "why", sentence, "remedy", removalsRemedy)
+		for _, sentence := range warnings {
+			logger.Warn("holdfast: parked or held messages can be lost", "why", sentence, "remedy", deletingPolicyRemedy)
 		}
 	}()
 	return func() {

@@ -12,10 +12,11 @@ import (
 // request is discarded, and the log usually leaves out the error of a discarded message.
 func withFailedRequests(log holdfast.Observer) holdfast.Observer {
 	return holdfast.ObserverFunc(func(e holdfast.Event) {
-		if request, failed := errors.AsType[*sidecar.RequestError](e.Err); failed && e.Kind == holdfast.EventDiscarded {
+		request, isFailedRequest := errors.AsType[*sidecar.RequestError](e.Err)
+		if isFailedRequest && e.Kind == holdfast.EventDiscarded {
 			e.Text = fmt.Sprintf("the request %.100q has failed", request.Name)
 			if request.Text != "" {
-				e.Text += ": " + errorLine(handlerPrefix.ReplaceAllString(request.Text, ""))
+				e.Text += ": " + summarizeTrace(handlerPrefix.ReplaceAllString(request.Text, ""))
 			}
 		}
 		log.Observe(e)

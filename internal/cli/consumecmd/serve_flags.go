@@ -33,7 +33,7 @@ func (f *serveFlags) config(r *cmdutil.Runtime) holdfast.ServeConfig {
 // checkServe is the part of --check that asks serve about each queue. A wrong token is an error. Other failures are
 // only warnings unless serve is required, because serve may be down for a moment, or discover the queue only after its
 // consumer's first start.
-func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig, queues []*queueFlags) (all error) {
+func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig, queues []*queueFlags) (problems error) {
 	if serve.URL == "" {
 		return nil
 	}
@@ -48,7 +48,7 @@ func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve hol
 		case errors.Is(err, report.ErrUnknownToken):
 			return fmt.Errorf("%w: set HOLDFAST_SERVE_TOKEN to one with the role reporter", err)
 		case err != nil && serve.Required:
-			all = errors.Join(all, fmt.Errorf("the consumer of %s would take no messages, because it cannot report to serve: %w", q.name, err))
+			problems = errors.Join(problems, fmt.Errorf("the consumer of %s would take no messages, because it cannot report to serve: %w", q.name, err))
 		case err != nil:
 			r.Warnf("the consumer of %s would miss a pause, because it cannot report to serve: %v", q.name, err)
 		case answer.Paused:
@@ -57,5 +57,5 @@ func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve hol
 			r.Notef("serve takes the reports of %s", q.name)
 		}
 	}
-	return all
+	return problems
 }

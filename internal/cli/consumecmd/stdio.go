@@ -18,15 +18,15 @@ import (
 // progress of the start, which is complete when all consumers are attached to their queues.
 type parentProgram struct {
 	*sidecar.Program
-	parent        int             // our parent's process id at the start
-	stopping      <-chan struct{} // closed when the consumers are told to stop
-	awaitedEvents atomic.Int64    // how many events must still come before the start is complete; see awaitEvent
-	awayOnce      sync.Once
-	publisher     *sidecar.Publisher
-	replier       *sidecar.Replier
+	parentPID      int             // our parent's process id at the start
+	stopping       <-chan struct{} // closed when the consumers are told to stop
+	awaitedEvents  atomic.Int64    // how many events must still come before the start is complete; see awaitEvent
+	reportAwayOnce sync.Once
+	publisher      *sidecar.Publisher
+	replier        *sidecar.Replier
 
 	// These come from the program's first line.
-	statedPID      string // its process id, which differs from parent if a shell or wrapper is in between
+	statedPID      string // its process id, which differs from parentPID if a shell or wrapper is in between
 	protocol       string // "1", "2" or empty
 	hasHealthCheck bool   // it can run a health check for the sidecar
 	wantsParked    bool   // it wants a line for each parked message
@@ -48,9 +48,9 @@ func (p *parentProgram) addFields(fields settings.Fields) {
 // hasProtocol2 reports whether there is a program, and it speaks the current protocol. p may be nil.
 func (p *parentProgram) hasProtocol2() bool { return p != nil && p.protocol == "2" }
 
-// refusedInput returns an error if the sidecar has stopped reading because the program wrote too long a line. The
+// lineTooLongError returns an error if the sidecar has stopped reading because the program wrote too long a line. The
 // command must then fail, or its end would look like a normal stop. p may be nil.
-func (p *parentProgram) refusedInput() error {
+func (p *parentProgram) lineTooLongError() error {
 	if p == nil {
 		return nil
 	}
@@ -64,23 +64,26 @@ func (p *parentProgram) refusedInput() error {
 // at most once, and not after the start is complete.
 func (p *parentProgram) reportAway(why error) {
 	if p.hasProtocol2() && p.awaitedEvents.Load() > 0 {
-		p.awayOnce.Do(func() { p.ReportAway(why) })
+		p.reportAwayOnce.Do(func() { p.ReportAway(why) })
 	}
 }
 
-// errOnlyMasked ends a sidecar that a program has started only to mask the credentials in one text.
-var errOnlyMasked = errors.New("the program has only asked to mask a text")
+// errOnlyAskedToMask ends a sidecar that a program has started only to mask the credentials in one text.
+var errOnlyAskedToMask = errors.New("the program has only asked to mask a text")
 
 // connectProgram connects to the program over stdin and stdout, and returns its settings. From then on, the command's
 // other output goes to stderr.
 func connectProgram(r *cmdutil.Runtime) (*parentProgram, []byte, error) {
-	parent := os.Getppid()
+	parentPID := os.Getppid()
 	program, firstLine, err := sidecar.NewProgram(r.Stdin, r.Stdout)
 	r.Stdout = r.Stderr
-	if err == nil && program.AnswerMask(firstLine) {
-		return nil, nil, errOnlyMasked
+	if err == nil {
+		answered := program.AnswerMask(firstLine) // the line may ask to mask a text, instead of giving settings
+		if answered {
+			return nil, nil, errOnlyAskedToMask
+		}
 	}
-	return &parentProgram{Program: program, parent: parent}, firstLine, err
+	return &parentProgram{Program: program, parentPID: parentPID}, firstLine, err
 }
 
 // eventObserver calls its function for some kinds of event.
@@ -99,15 +102,16 @@ func (o eventObserver) Observe(e holdfast.Event) {
 // start waits until the consumer is attached. With --serve-required it also waits for the first answer of holdfast
 // serve, the monitoring server, which pauses or resumes the consumer.
 func (p *parentProgram) observeQueue(serveRequired bool) holdfast.Observer {
-	attached := holdfast.Observers(p.awaitEvent(holdfast.EventAttached), holdfast.ObserverFunc(func(e holdfast.Event) {
+	onDetached := holdfast.ObserverFunc(func(e holdfast.Event) {
 		if e.Kind == holdfast.EventDetached {
 			p.reportAway(e.Err)
 		}
-	}))
+	})
+	attachment := holdfast.Observers(p.awaitEvent(holdfast.EventAttached), onDetached)
 	if !serveRequired {
-		return attached
+		return attachment
 	}
-	return holdfast.Observers(attached, p.awaitEvent(holdfast.EventPaused, holdfast.EventResumed))
+	return holdfast.Observers(attachment, p.awaitEvent(holdfast.EventPaused, holdfast.EventResumed))
 }
 
 // awaitEvent returns an observer that must see an event of one of these kinds before the start is complete. When the

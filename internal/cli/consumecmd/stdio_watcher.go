@@ -17,8 +17,8 @@ const (
 	// parentPoll is how often the sidecar checks that its parent process is still there.
 	parentPoll = time.Second
 
-	// awayAfter is how long a program's start waits for its queues, if the broker neither answers nor refuses.
-	awayAfter = 5 * time.Second
+	// maxAttachWait is how long a program's start waits for its queues, if the broker neither answers nor refuses.
+	maxAttachWait = 5 * time.Second
 
 	// After the program has crashed, the sidecar takes up to crashStopTime to settle the messages that the program was
 	// not working on. They count as settled once no message has arrived for crashQuietTime, and only the program's
@@ -49,17 +49,17 @@ func (w programWatcher) start() (end func()) {
 	}
 	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Replier: w.replier, Stop: w.stop, Health: w.consumers.programHealth}
 	if log, isTerminal := w.logger.Handler().(terminalLog); isTerminal {
-		cfg.ShowsFailure = log.showsFailure
+		cfg.ShowsFailure = log.decideWhoPrintsTraces
 	}
-	finish := w.Start(cfg)
-	away := time.AfterFunc(awayAfter, func() { w.reportAway(errors.New("not all queues are attached yet")) })
+	finishExchange := w.Start(cfg)
+	attachTimer := time.AfterFunc(maxAttachWait, func() { w.reportAway(errors.New("not all queues are attached yet")) })
 	var watching sync.WaitGroup
 	watching.Go(func() { w.watch(ctx) })
 	return func() {
 		cancel()
-		away.Stop()
+		attachTimer.Stop()
 		watching.Wait()
-		finish()
+		finishExchange()
 		w.End(context.Canceled)
 	}
 }
@@ -70,24 +70,24 @@ func (w programWatcher) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-w.Ended():
-			w.followProgram()
+			w.endAfterProgram()
 			return
 		case <-time.After(parentPoll):
 			// The end of stdin is not enough: a process that the program has forked may keep it open.
-			if os.Getppid() != w.parent {
+			if os.Getppid() != w.parentPID {
 				w.End(sidecar.ErrProgramEnded)
 			}
 		}
 	}
 }
 
-// followProgram ends the sidecar after its program has ended. It begins an ordinary stop, which returns the waiting
+// endAfterProgram ends the sidecar after its program has ended. It begins an ordinary stop, which returns the waiting
 // messages to the broker.
 //
 // If the program has left messages unanswered, one of them may have crashed it. They must stay unsettled, so that each
 // counts a crash, and the consumer gives up on it after too many. At the end of the grace period, the stop would return
 // them without that count. So the process exits before then.
-func (w programWatcher) followProgram() {
+func (w programWatcher) endAfterProgram() {
 	unanswered, why := w.Unanswered()
 	if unanswered == 0 {
 		w.stop()
@@ -96,7 +96,7 @@ func (w programWatcher) followProgram() {
 	w.logger.Error("holdfast: the program has left messages without a verdict; each counts a crash", "messages", unanswered, "error", why)
 	if w.grace > 0 {
 		w.stop()
-		w.awaitOthers(unanswered, time.After(min(w.grace/2, crashStopTime)))
+		w.awaitOthersSettled(unanswered, time.After(min(w.grace/2, crashStopTime)))
 	}
 	if errors.Is(why, sidecar.ErrProgramStuck) {
 		w.killProgram()
@@ -104,8 +104,9 @@ func (w programWatcher) followProgram() {
 	w.exit(1)
 }
 
-// awaitOthers waits until only the unanswered messages are in flight and no new ones arrive, or until timeout fires.
-func (w programWatcher) awaitOthers(unanswered int, timeout <-chan time.Time) {
+// awaitOthersSettled waits until only the unanswered messages are in flight and no new ones arrive, or until timeout
+// fires.
+func (w programWatcher) awaitOthersSettled(unanswered int, timeout <-chan time.Time) {
 	for {
 		before := w.consumers.counters()
 		select {
@@ -113,12 +114,12 @@ func (w programWatcher) awaitOthers(unanswered int, timeout <-chan time.Time) {
 			return
 		case <-time.After(crashQuietTime):
 		}
-		var inFlight, received int64
+		var inFlight, newlyReceived int64
 		for i, now := range w.consumers.counters() {
 			inFlight += now.InFlight
-			received += now.Received - before[i].Received
+			newlyReceived += now.Received - before[i].Received
 		}
-		if received == 0 && inFlight <= int64(unanswered) {
+		if newlyReceived == 0 && inFlight <= int64(unanswered) {
 			return
 		}
 	}
@@ -130,7 +131,7 @@ func (w programWatcher) killProgram() {
 	if w.statedPID != strconv.Itoa(os.Getppid()) {
 		return
 	}
-	process, err := os.FindProcess(w.parent)
+	process, err := os.FindProcess(w.parentPID)
 	if err == nil {
 		err = process.Kill()
 	}

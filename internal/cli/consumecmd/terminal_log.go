@@ -25,9 +25,9 @@ var (
 	// and is empty after a timeout.
 	handlerPrefix = regexp.MustCompile(`^(?:\[group: .*\]\n)?(?:the worker said (\w+)|the handler was cancelled: it took longer[^:\n]*): `)
 
-	// recordedTitles matches the lines that Holdfast appends to a shortened error, so that it is grouped as the whole
+	// groupingTrailer matches the lines that Holdfast appends to a shortened error, so that it is grouped as the whole
 	// one would be. They mean nothing to a reader.
-	recordedTitles = regexp.MustCompile(`(\n\[(now )?grouped .*\])+$`)
+	groupingTrailer = regexp.MustCompile(`(\n\[(now )?grouped .*\])+$`)
 )
 
 // terminalLog is a [slog.Handler] for a person at a terminal. It prints a short line for each event, and each new
@@ -40,10 +40,10 @@ type terminalLog struct {
 
 // terminalOutput is shared by a log and those derived from it.
 type terminalOutput struct {
-	mu            sync.Mutex
-	w             io.Writer
-	known         knownErrors
-	programLogsIt bool // the parent program prints the stack traces of its handlers, so this log does not
+	mu                  sync.Mutex
+	w                   io.Writer
+	known               knownErrors
+	programPrintsTraces bool // the parent program prints the stack traces of its handlers, so this log does not
 }
 
 func newTerminalLog(w io.Writer, options *slog.HandlerOptions) slog.Handler {
@@ -61,13 +61,13 @@ func (l terminalLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (l terminalLog) WithGroup(string) slog.Handler { return l }
 
-// showsFailure decides who prints the stack traces of a parent program's handlers, and records that. It returns true
-// for this log, and false for the program.
-func (l terminalLog) showsFailure(programHasLog bool) bool {
+// decideWhoPrintsTraces decides and records whether this log or the parent program prints the stack traces of the
+// program's handlers.
+func (l terminalLog) decideWhoPrintsTraces(programHasLog bool) (thisLogPrints bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.programLogsIt = programHasLog || l.options.Level.Level() > slog.LevelInfo // retries are logged at level info
-	return !l.programLogsIt
+	l.programPrintsTraces = programHasLog || l.options.Level.Level() > slog.LevelInfo // retries are logged at level info
+	return !l.programPrintsTraces
 }
 
 // terminalEntry has the parts of a line, each of which may be empty.
@@ -167,17 +167,17 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 	case isOneLine && isNew:
 		return text, ""
 	case isOneLine:
-		return shortened(text), ""
+		return cutToSummaryLength(text), ""
 	case !isNew:
-		return errorLine(text), ""
+		return summarizeTrace(text), ""
 	}
 	if prefix != nil { // the error is a handler's
 		verdict := prefix[1]
-		if o.programLogsIt || isDeliberate(verdict) {
-			return errorLine(text), ""
+		if o.programPrintsTraces || isDeliberate(verdict) {
+			return summarizeTrace(text), ""
 		}
 	}
-	return errorLine(text), recordedTitles.ReplaceAllString(text, "")
+	return summarizeTrace(text), groupingTrailer.ReplaceAllString(text, "")
 }
 
 // isDeliberate reports whether a handler has chosen this verdict, such as park. Its stack trace would then show no bug.

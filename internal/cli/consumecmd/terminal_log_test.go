@@ -50,7 +50,7 @@ func TestTerminalLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
 			handler := newTerminalLog(&out, &slog.HandlerOptions{Level: slog.LevelInfo, ReplaceAttr: daemon.WithoutCredentials})
-			if log, _ := handler.(terminalLog); log.showsFailure(c.programHasLog) == c.programHasLog {
+			if log, _ := handler.(terminalLog); log.decideWhoPrintsTraces(c.programHasLog) == c.programHasLog {
 				t.Error("exactly one log must have the trace")
 			}
 			for _, event := range c.events {

@@ -16,7 +16,7 @@ type textLog struct {
 	known *knownErrors
 }
 
-func newTextLog(all slog.Handler) slog.Handler { return textLog{all, &knownErrors{}} }
+func newTextLog(inner slog.Handler) slog.Handler { return textLog{inner, &knownErrors{}} }
 
 func (l textLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return textLog{l.Handler.WithAttrs(attrs), l.known}
@@ -38,8 +38,9 @@ func (l textLog) Handle(ctx context.Context, record slog.Record) error {
 		case attr.Key == "queue":
 			queue = text
 		case attr.Key == "error" && strings.Contains(text, "\n"):
-			if isNew := l.known.add(queue + "\n" + fingerprint.ID(text)); !isNew {
-				attr.Value = slog.StringValue(errorLine(handlerPrefix.ReplaceAllString(text, "")))
+			isNew := l.known.add(queue + "\n" + fingerprint.ID(text))
+			if !isNew {
+				attr.Value = slog.StringValue(summarizeTrace(handlerPrefix.ReplaceAllString(text, "")))
 			}
 		}
 		short.AddAttrs(attr)

@@ -40,8 +40,9 @@ func StartHealth(addr string, handler http.Handler, logger *slog.Logger) (*Serve
 // it keeps trying in the background, and so takes over when that process exits.
 func StartHealthWhenFree(addr string, handler http.Handler, logger *slog.Logger) (stop func(), err error) {
 	server, err := StartHealth(addr, handler, logger)
-	if !errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, addressInUseOnWindows) {
-		return server.Stop, err
+	isInUse := errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, addressInUseOnWindows)
+	if !isInUse {
+		return server.Stop, err // Stop works on a nil server too
 	}
 	logger.Warn("holdfast: another process has the address of listen; this one takes over when it is free", "address", addr)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -44,7 +44,9 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	}
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		// The library's errors name Go fields, where the command's user needs flags. A handler's error stays as it is.
-		if err, ok := a.Value.Any().(error); ok && broker.HasClass(err) {
+		err, isError := a.Value.Any().(error)
+		isLibraryError := isError && broker.HasClass(err)
+		if isLibraryError {
 			a.Value = slog.AnyValue(cmdutil.NameFlags(f.cmd, err))
 		}
 		return timeInUTC(groups, WithoutCredentials(groups, a))

@@ -17,7 +17,7 @@ func ReportCheck(r *cmdutil.Runtime, err error) error {
 
 // RunUntilOneEnds runs the functions concurrently. When one returns, it cancels the others and waits
 // for them.
-func RunUntilOneEnds(ctx context.Context, work []func(context.Context) error) (all error) {
+func RunUntilOneEnds(ctx context.Context, work []func(context.Context) error) (joinedErrors error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error)
@@ -25,8 +25,8 @@ func RunUntilOneEnds(ctx context.Context, work []func(context.Context) error) (a
 		go func() { ended <- run(ctx) }()
 	}
 	for range work {
-		all = errors.Join(all, <-ended)
+		joinedErrors = errors.Join(joinedErrors, <-ended)
 		stop()
 	}
-	return all
+	return joinedErrors
 }

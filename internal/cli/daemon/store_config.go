@@ -68,7 +68,7 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	}
 	webhookInFile := config.Webhook != nil
 	f.addDefaultBroker(r, config)
-	mistakes = errors.Join(mistakes, f.addWebhook(r, config))
+	mistakes = errors.Join(mistakes, f.applyWebhook(r, config))
 	f.chooseDatabases(r, config, db, webhookInFile)
 	primary := config.Watched() // the broker to which flags and variables apply
 	primary.Management = r.FlagOrEnv(cmp.Or(management, primary.Management), cmdutil.ManagementVariables)
@@ -90,24 +90,25 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 // chooseDatabases sets c.Store, the failure store's database, from the flags, the file and the variables. In two cases,
 // which are explained below, it does not use the database of the flags and variables for that.
 func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db cmdutil.StoreFlags, webhookInFile bool) {
-	given, _ := db.Config(r) // it fails if no database is given, which is no mistake here
-	guessed := db.Guessed(r) // at most DATABASE_URL names a database
+	givenDB, _ := db.Config(r) // it fails if no database is given, which is no mistake here
+	isGuess := db.Guessed(r)   // at most DATABASE_URL names a database
 	storeInFile := c.Store.URL != ""
 
 	// MySQL cannot hold a failure store, but it can hold a service's outbox, which serve shows. So MySQL is taken for
 	// the outbox if the file names a database for the store, or if serve only raises alarms.
 	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
-	if f.isServe && given.IsMySQL() && r.FlagOrEnv(db.URL, ownVariable) != "" {
+	namedForHoldfast := r.FlagOrEnv(db.URL, ownVariable) != ""
+	if f.isServe && givenDB.IsMySQL() && namedForHoldfast {
 		if storeInFile || c.OnlyWatches() {
-			c.Outbox = given
+			c.Outbox = givenDB
 			return
 		}
 	}
 
 	// DATABASE_URL may be another program's. So a serve that only raises alarms ignores it, unless the webhook is set
 	// in the file and that database could hold the store.
-	if guessed && !storeInFile && c.OnlyWatches() {
-		acceptsGuess := webhookInFile && !given.IsMySQL()
+	if isGuess && !storeInFile && c.OnlyWatches() {
+		acceptsGuess := webhookInFile && !givenDB.IsMySQL()
 		if !acceptsGuess {
 			return
 		}
@@ -122,7 +123,8 @@ func (f *ConfigFlags) HasWebhook(r *cmdutil.Runtime) bool {
 	return f.isServe && r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables) != ""
 }
 
-func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
+// applyWebhook puts the URL of --webhook or its variable into the configuration.
+func (f *ConfigFlags) applyWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
 	fileOverridesVariable := f.webhook == "" && c.Webhook != nil
 	if !f.HasWebhook(r) || fileOverridesVariable {
 		return nil

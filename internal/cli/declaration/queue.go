@@ -32,16 +32,16 @@ func (q *NewQueue) Add(flags *pflag.FlagSet) {
 // Declaration returns the queue's settings and all mistakes in them. declare is the value of --declare.
 func (q *NewQueue) Declaration(declare bool) (*broker.Declaration, error) {
 	arguments, err := q.parseArguments()
-	found := mistakes{err}
-	found.need(declare || q.QueueType == "", "--queue-type needs --declare")
-	found.need(declare || len(q.Arguments) == 0, "--queue-arg needs --declare")
-	found.need(declare || !q.Exact, "--exact needs --declare")
-	found.need(q.Exact || !q.Transient, "--transient-queue needs --exact")
-	found.need(slices.Contains([]string{"", "quorum", "classic"}, q.QueueType), "--queue-type must be quorum or classic")
+	problems := mistakes{err}
+	problems.need(declare || q.QueueType == "", "--queue-type needs --declare")
+	problems.need(declare || len(q.Arguments) == 0, "--queue-arg needs --declare")
+	problems.need(declare || !q.Exact, "--exact needs --declare")
+	problems.need(q.Exact || !q.Transient, "--transient-queue needs --exact")
+	problems.need(slices.Contains([]string{"", "quorum", "classic"}, q.QueueType), "--queue-type must be quorum or classic")
 	if !declare {
-		return nil, errors.Join(found...)
+		return nil, errors.Join(problems...)
 	}
-	return &broker.Declaration{Arguments: arguments, Exact: q.Exact, Transient: q.Transient}, errors.Join(found...)
+	return &broker.Declaration{Arguments: arguments, Exact: q.Exact, Transient: q.Transient}, errors.Join(problems...)
 }
 
 func (q *NewQueue) parseArguments() (map[string]any, error) {

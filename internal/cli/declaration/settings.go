@@ -35,14 +35,14 @@ func (s *Settings) Add(flags *pflag.FlagSet) {
 // ForQueue returns the declaration of a queue, and all mistakes in the settings. The declaration is nil unless
 // s.Declare is set.
 func (s *Settings) ForQueue() (*broker.Declaration, error) {
-	d, err := s.Declaration(s.Declare)
-	found := mistakes{err}
-	found.need(s.Declare || len(s.Bindings) == 0, "--bind needs --declare")
-	found.need(len(s.Bindings) > 0 || s.ExchangeType == "", "--exchange-type needs --bind")
-	found.need(len(s.Bindings) > 0 || !s.TransientExchange, "--transient-exchange needs --bind")
-	s.checkExchangeType(&found)
+	d, err := s.Declaration(s.Declare) // of the embedded NewQueue: the queue without its bindings
+	problems := mistakes{err}
+	problems.need(s.Declare || len(s.Bindings) == 0, "--bind needs --declare")
+	problems.need(len(s.Bindings) > 0 || s.ExchangeType == "", "--exchange-type needs --bind")
+	problems.need(len(s.Bindings) > 0 || !s.TransientExchange, "--transient-exchange needs --bind")
+	s.checkExchangeType(&problems)
 	lacksExchange := func(binding string) bool { return strings.Index(binding, "=") < 1 } // no "=", or nothing before it
-	found.need(!slices.ContainsFunc(s.Bindings, lacksExchange),
+	problems.need(!slices.ContainsFunc(s.Bindings, lacksExchange),
 		"--bind must be EXCHANGE=KEY, such as shop=order.*, or shop= for a fanout exchange")
 	if d != nil {
 		for _, b := range s.Bindings {
@@ -50,28 +50,28 @@ func (s *Settings) ForQueue() (*broker.Declaration, error) {
 			d.Bindings = append(d.Bindings, s.binding(strings.TrimSpace(exchange), strings.TrimSpace(key)))
 		}
 	}
-	return d, errors.Join(found...)
+	return d, errors.Join(problems...)
 }
 
 // ForExchange is like ForQueue, for a producer that creates only its exchange. A declaration can describe an exchange
 // only in a binding, so the result has one, of which the producer uses just the exchange.
 func (s *Settings) ForExchange(name string) (*broker.Declaration, error) {
-	var found mistakes
+	var problems mistakes
 	describesQueue := s.QueueType != "" || len(s.Arguments) > 0 || s.Transient || len(s.Bindings) > 0
-	found.need(!describesQueue,
+	problems.need(!describesQueue,
 		"--queue-type, --queue-arg, --transient-queue and --bind describe a queue, but the destination is an exchange")
-	found.need(s.Declare || !s.Exact, "--exact needs --declare")
-	found.need(s.Declare || s.ExchangeType == "", "--exchange-type needs --declare")
-	found.need(s.Declare || !s.TransientExchange, "--transient-exchange needs --declare")
-	s.checkExchangeType(&found)
+	problems.need(s.Declare || !s.Exact, "--exact needs --declare")
+	problems.need(s.Declare || s.ExchangeType == "", "--exchange-type needs --declare")
+	problems.need(s.Declare || !s.TransientExchange, "--transient-exchange needs --declare")
+	s.checkExchangeType(&problems)
 	if !s.Declare {
-		return nil, errors.Join(found...)
+		return nil, errors.Join(problems...)
 	}
-	return &broker.Declaration{Bindings: []broker.Binding{s.binding(name, "")}}, errors.Join(found...)
+	return &broker.Declaration{Bindings: []broker.Binding{s.binding(name, "")}}, errors.Join(problems...)
 }
 
-func (s *Settings) checkExchangeType(found *mistakes) {
-	found.need(slices.Contains([]string{"", "topic", "direct", "fanout"}, s.ExchangeType), "--exchange-type must be topic, direct or fanout")
+func (s *Settings) checkExchangeType(problems *mistakes) {
+	problems.need(slices.Contains([]string{"", "topic", "direct", "fanout"}, s.ExchangeType), "--exchange-type must be topic, direct or fanout")
 }
 
 func (s *Settings) binding(exchange, key string) broker.Binding {

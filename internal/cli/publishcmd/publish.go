@@ -69,7 +69,8 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 // readMessage completes f.producer and f.message from the flags. It checks those before it reads the body, which may
 // wait for stdin.
 func (f *publishFlags) readMessage(r *cmdutil.Runtime) (err error) {
-	if (f.producer.Queue == "") == (f.producer.Exchange == "") {
+	hasOneDestination := (f.producer.Queue == "") != (f.producer.Exchange == "")
+	if !hasOneDestination {
 		return cmdutil.Usagef("where should the message go? Give either --queue or --exchange")
 	}
 	if f.producer.Declare && f.producer.Queue == "" {
@@ -127,7 +128,7 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	if err := p.Publish(ctx, f.key, &f.message); err != nil {
 		return f.explain(err)
 	}
-	f.noteOtherClient(ctx, r, b)
+	f.adviseIfQueueHasOtherClient(ctx, r, b)
 	to := cmp.Or(f.producer.Queue, f.producer.Exchange)
 	if r.JSON() {
 		return r.EmitJSON(map[string]string{"type": "result", "verb": "published", "id": f.message.ID, "to": to})
@@ -136,10 +137,10 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	return err
 }
 
-// noteOtherClient advises --exchange if the broker shows that the queue belongs to a client other than Holdfast. Some
-// brokers cannot address a single queue. There, --queue uses a route that only Holdfast's consumers read, or else one
-// that reaches other readers too.
-func (f *publishFlags) noteOtherClient(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
+// adviseIfQueueHasOtherClient advises --exchange if the broker shows that the queue belongs to a client other than
+// Holdfast. Some brokers cannot address a single queue. There, --queue uses a route that only Holdfast's consumers
+// read, or else one that reaches other readers too.
+func (f *publishFlags) adviseIfQueueHasOtherClient(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
 	if f.producer.Queue == "" {
 		return
 	}

@@ -81,8 +81,8 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 	defer service.Close()
 	// Without operands, take the queues that the file lists for the primary broker (Watched). If the file has patterns,
 	// names stays empty, so that the mirror searches for the queues.
-	if b := service.Config.Watched(); len(names) == 0 && !b.HasPatterns() {
-		for _, q := range slices.Concat(b.Queues, b.DeadLetters) {
+	if primary := service.Config.Watched(); len(names) == 0 && !primary.HasPatterns() {
+		for _, q := range slices.Concat(primary.Queues, primary.DeadLetters) {
 			names = append(names, q.Name)
 		}
 	}
@@ -93,12 +93,12 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 	}
 	if f.printConfig {
 		text := service.Config.Console.ServeConfig()
-		return printValue(r, "config", strings.TrimSpace(text))
+		return printTextOrJSON(r, "config", strings.TrimSpace(text))
 	}
 	return f.serve(ctx, r, service, mirror, logger)
 }
 
-func printValue(r *cmdutil.Runtime, name, value string) error {
+func printTextOrJSON(r *cmdutil.Runtime, name, value string) error {
 	if r.JSON() {
 		return r.EmitJSON(map[string]string{"type": "console", name: value})
 	}
@@ -121,7 +121,8 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	if err != nil {
 		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)
 	}
-	if !address.Loopback(host) && !config.Console.Access.Guarded() {
+	hasLogin := config.Console.Access.Guarded()
+	if !address.Loopback(host) && !hasLogin {
 		return nil, cmdutil.Usagef("other machines could reach the console, and it has no login. Configure console.tokens, console.oidc or "+
 			"console.proxy in a --config file (see docs/run/access.md), or pass --listen %s", defaultConsoleAddress)
 	}
@@ -132,11 +133,12 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 // checks of holdfast doctor.
 func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
 	primary := service.Config.Watched()
+	moreQueues := primary.Surveyed
 	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
 		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
 		Examine: newGatherFunc(app.GatherConfig{
 			Broker: primary.Config, Management: primary.Management, VHost: app.VHostOf(primary.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{},
-		}, primary.Surveyed),
+		}, moreQueues),
 	})
 	pages, err := service.Console(ctx, monitor, r.LocalUserName(), logger)
 	if err != nil {
@@ -152,7 +154,7 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *a
 	defer web.Stop()
 	r.Notef("found %s for failed messages; all messages stay where they are. Open this address, and press Ctrl-C when you are done:",
 		textfmt.Amount(int64(len(mirror.Status().Queues)), "queue"))
-	if err := printValue(r, "url", web.URL); err != nil {
+	if err := printTextOrJSON(r, "url", web.URL); err != nil {
 		return err
 	}
 	watch := func(ctx context.Context) error { return service.WatchForMirror(ctx, monitor) }

@@ -38,13 +38,13 @@ func newCopyFolder(parent string) (string, error) {
 	prefix := "holdfast-console@" + host + "@"
 	entries, _ := os.ReadDir(parent) // MkdirTemp reports a folder that cannot be used
 	for _, entry := range entries {
-		rest, hasPrefix := strings.CutPrefix(entry.Name(), prefix)
-		number, _, _ := strings.Cut(rest, "-")
-		pid, err := strconv.Atoi(number)
+		pidAndSuffix, hasPrefix := strings.CutPrefix(entry.Name(), prefix)
+		pidText, _, _ := strings.Cut(pidAndSuffix, "-")
+		pid, err := strconv.Atoi(pidText)
 		if !hasPrefix || err != nil {
 			continue
 		}
-		if hasEnded(pid) || isReusedID(pid) {
+		if hasEnded(pid) || isEarlierProcessWithOurID(pid) {
 			_ = os.RemoveAll(filepath.Join(parent, entry.Name())) // this fails for another user's folder
 		}
 	}
@@ -52,8 +52,9 @@ func newCopyFolder(parent string) (string, error) {
 	return os.MkdirTemp(parent, fmt.Sprint(prefix, os.Getpid(), "-"))
 }
 
-// isReusedID reports whether a folder with this process id belongs to an earlier process that had the id of this one.
-func isReusedID(pid int) bool { return pid == os.Getpid() && !hasCopyFolder.Load() }
+// isEarlierProcessWithOurID reports whether a folder with this process id must be from an earlier process (see
+// hasCopyFolder).
+func isEarlierProcessWithOurID(pid int) bool { return pid == os.Getpid() && !hasCopyFolder.Load() }
 
 // hasEnded reports whether the process with this id is known to be gone.
 func hasEnded(pid int) bool {

@@ -14,7 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-const healthTimeout = 5 * time.Second
+const (
+	healthTimeout = 5 * time.Second
+
+	// maxQuotedBodyBytes is how much of an answer that says "not ready" goes into the error.
+	maxQuotedBodyBytes = 2048
+)
 
 // NewHealth returns the command holdfast health.
 func NewHealth(r *cmdutil.Runtime) *cobra.Command {
@@ -54,7 +59,7 @@ func checkHealth(ctx context.Context, r *cmdutil.Runtime, address string) error 
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(answer.Body, 2048)) // the status has decided, and the body only explains it
+		why, _ := io.ReadAll(io.LimitReader(answer.Body, maxQuotedBodyBytes)) // the status has decided, and the body only explains it
 		return fmt.Errorf("not ready (%d): %s", answer.StatusCode, strings.TrimSpace(string(why)))
 	}
 	if r.JSON() {

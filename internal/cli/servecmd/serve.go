@@ -92,9 +92,10 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 // and findings.
 func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	logger, mistakes := f.log.Logger(r)
-	mistakes = errors.Join(mistakes, f.checkTimes(), f.checkAddress())
+	mistakes = errors.Join(mistakes, f.checkEveryAndTimeout(), f.checkAddress())
 	noBrokerErr := checkBrokerIsGiven(r)
-	if f.config.HasWebhook(r) && !f.config.IsSet(r) && !f.testWebhooks {
+	hasOnlyWebhook := f.config.HasWebhook(r) && !f.config.IsSet(r) // no file that could name a broker, and no --ingest
+	if hasOnlyWebhook && !f.testWebhooks {
 		// A webhook needs a broker. Serve would otherwise watch an empty embedded one, and seem to work.
 		mistakes = errors.Join(mistakes, noBrokerErr)
 	}
@@ -108,7 +109,7 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 			return err
 		}
 		defer service.Close()
-		return f.runWithStore(ctx, r, service, logger)
+		return f.checkOrServeStore(ctx, r, service, logger)
 	}
 	cfg, err := f.monitor.config(r)
 	if f.console != "" && f.console != consoleOff {
@@ -122,7 +123,7 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if f.checkOnly {
 		return daemon.ReportCheck(r, app.CheckReachable(ctx, cfg))
 	}
-	return f.watch(ctx, r, cfg, logger)
+	return f.serveWithoutStore(ctx, r, cfg, logger)
 }
 
 // checkBrokerIsGiven fails unless a flag or a variable names a broker.
@@ -132,7 +133,8 @@ func checkBrokerIsGiven(r *cmdutil.Runtime) error {
 	return err
 }
 
-func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, logger *slog.Logger) error {
+// checkOrServeStore serves with a failure store, unless --test-webhooks or --check asks for a single check instead.
+func (f *serveFlags) checkOrServeStore(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, logger *slog.Logger) error {
 	if f.testWebhooks {
 		return service.Config.SendTestNotifications(ctx, r.Notef)
 	}
@@ -143,7 +145,7 @@ func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, servi
 	return f.serveStore(ctx, r, service, logger)
 }
 
-func (f *serveFlags) checkTimes() (err error) {
+func (f *serveFlags) checkEveryAndTimeout() (err error) {
 	if f.every < minServeEvery || f.every > maxServeEvery {
 		err = cmdutil.Usagef("--every must be %v to %v, not %v", minServeEvery, maxServeEvery, f.every)
 	}

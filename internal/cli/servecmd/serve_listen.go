@@ -21,23 +21,26 @@ const consoleOff = "off"
 // listen serves the endpoints on --listen. If --console gives an address, it serves the console's pages there.
 // Otherwise the endpoints must include them. pages is nil if there is no console, and consoleURL is then empty.
 func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) (stop func(), consoleURL string, err error) {
-	web, err := daemon.StartServer("--listen", "/health and /metrics", f.address, endpoints, logger)
-	if err != nil || pages == nil {
-		return web.Stop, "", classifyListenError(err)
+	mainServer, err := daemon.StartServer("--listen", "/health and /metrics", f.address, endpoints, logger)
+	if err != nil {
+		return mainServer.Stop, "", classifyListenError(err)
+	}
+	if pages == nil {
+		return mainServer.Stop, "", nil
 	}
 	if f.console == "" {
-		logger.Info("holdfast: open the console in your browser", "url", web.URL)
-		return web.Stop, withHostName(web.URL), nil
+		logger.Info("holdfast: open the console in your browser", "url", mainServer.URL)
+		return mainServer.Stop, withHostName(mainServer.URL), nil
 	}
-	own, err := daemon.StartServer("--console", "the console", f.console, pages, logger)
+	consoleServer, err := daemon.StartServer("--console", "the console", f.console, pages, logger)
 	if err != nil {
-		web.Stop()
+		mainServer.Stop()
 		return nil, "", classifyListenError(err)
 	}
 	return func() {
-		own.Stop()
-		web.Stop()
-	}, withHostName(own.URL), nil
+		consoleServer.Stop()
+		mainServer.Stop()
+	}, withHostName(consoleServer.URL), nil
 }
 
 // classifyListenError turns an error that can never go away, such as a bad address or a missing permission, into a
@@ -56,8 +59,8 @@ func classifyListenError(err error) error {
 // that becomes the machine's name.
 func withHostName(url string) string {
 	host, _ := os.Hostname()
-	host = "//" + cmp.Or(host, "localhost") + ":"
-	return strings.NewReplacer("//[::]:", host, "//0.0.0.0:", host).Replace(url)
+	named := "//" + cmp.Or(host, "localhost") + ":"
+	return strings.NewReplacer("//[::]:", named, "//0.0.0.0:", named).Replace(url)
 }
 
 func (f *serveFlags) checkAddress() error {
@@ -76,18 +79,18 @@ func (f *serveFlags) checkAddress() error {
 
 // checkConsole refuses a console without a login on an address that other machines can reach.
 func (f *serveFlags) checkConsole(access *console.Access) error {
-	at := cmp.Or(f.console, f.address)
+	consoleAddress := cmp.Or(f.console, f.address)
 	sharesLoopback := f.console == "" && !f.allowRemote // checkAddress then refuses any other address
-	if at == consoleOff || sharesLoopback {
+	if consoleAddress == consoleOff || sharesLoopback {
 		return nil
 	}
-	host, _, err := net.SplitHostPort(at)
+	host, _, err := net.SplitHostPort(consoleAddress)
 	if err != nil {
-		return cmdutil.Usagef("the console needs an address with a port, such as 127.0.0.1:8080, not %q", at)
+		return cmdutil.Usagef("the console needs an address with a port, such as 127.0.0.1:8080, not %q", consoleAddress)
 	}
 	if !address.Loopback(host) && !access.Guarded() {
 		return cmdutil.Usagef("other machines could reach the console at %s, and it has no login. Configure console.tokens, console.oidc or "+
-			"console.proxy in the file (see docs/run/access.md), or pass --console 127.0.0.1:8080 or --console off", at)
+			"console.proxy in the file (see docs/run/access.md), or pass --console 127.0.0.1:8080 or --console off", consoleAddress)
 	}
 	return nil
 }

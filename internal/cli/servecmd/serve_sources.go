@@ -99,9 +99,9 @@ func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
 // newGatherFunc returns the function with which the monitor polls the sources in cfg. moreQueues returns further queues
 // to examine, and may be nil.
 func newGatherFunc(cfg app.GatherConfig, moreQueues func() []string) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
-	return func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
+	return func(ctx context.Context, previousSnapshot *management.Snapshot) (*doctor.Facts, error) {
 		cfg := cfg // each poll changes its own copy
-		cfg.Before = before
+		cfg.Before = previousSnapshot
 		if moreQueues != nil {
 			all := slices.Concat(cfg.Service.Queues, moreQueues())
 			cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(all)))
@@ -110,9 +110,9 @@ func newGatherFunc(cfg app.GatherConfig, moreQueues func() []string) func(contex
 	}
 }
 
-// headBrowseTimeout is added to the timeout of a poll. On RabbitMQ, a poll may end by reading the oldest message of
+// oldestMessageTimeout is added to the timeout of a poll. On RabbitMQ, a poll may end by reading the oldest message of
 // each queue of parked (failed) messages, to learn its age.
-const headBrowseTimeout = 15 * time.Second
+const oldestMessageTimeout = 15 * time.Second
 
 // monitorConfig configures the monitor that runs the checks of holdfast doctor on the sources in cfg. moreQueues
 // returns further queues to check, and may be nil.
@@ -121,7 +121,7 @@ func (f *serveFlags) monitorConfig(cfg app.GatherConfig, moreQueues func() []str
 		// SQS charges for each request. So polls reuse its answers for a while, unless the user has chosen the interval.
 		cfg.Surveys = &app.SurveyMemo{}
 	}
-	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, moreQueues)}
+	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + oldestMessageTimeout, Logger: logger, Examine: newGatherFunc(cfg, moreQueues)}
 }
 
 // watchDatabases exports the metrics of the outbox's and the failure store's databases, which may be the same, until

@@ -42,8 +42,8 @@ type servedSite struct {
 	endpoints *http.ServeMux // health, metrics and findings, and the pages if they share the address
 	pages     http.Handler   // the web console; nil with --console off
 
-	replaced    context.Context // ends when a new site takes over
-	setReplaced context.CancelFunc
+	replaced     context.Context // ends when a new site takes over
+	markReplaced context.CancelFunc
 }
 
 // serveStore opens the first site, starts to listen, and runs until ctx ends or a site fails.
@@ -60,8 +60,9 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 		return err
 	}
 	s.current.Store(first)
-	defer func() { s.current.Load().Service.Close() }()
-	if service.Config.Watched().Config.URL == app.LocalBroker && service.Config.Store.URL == app.LocalStore {
+	defer func() { s.current.Load().Service.Close() }() // closes the last site's connections; run closes the earlier ones
+	primaryBroker := service.Config.Watched()
+	if primaryBroker.Config.URL == app.LocalBroker && service.Config.Store.URL == app.LocalStore {
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}
@@ -89,7 +90,9 @@ func (s *storeServer) open(ctx context.Context, service *app.StoreService, previ
 	site, err := service.Site(ctx, app.SiteConfig{
 		Previous: previous, Logger: s.logger, NewCopyFolder: newServeCopyFolder,
 		Monitor: func(b *app.ServedBroker) app.BrokerMonitorConfig {
-			return s.flags.monitorConfig(s.flags.monitor.configWithStore(s.runtime, service.Config, b), b.Surveyed, s.logger)
+			sources := s.flags.monitor.configWithStore(s.runtime, service.Config, b)
+			moreQueues := b.Surveyed
+			return s.flags.monitorConfig(sources, moreQueues, s.logger)
 		},
 	})
 	if err != nil {
@@ -104,7 +107,7 @@ func (s *storeServer) open(ctx context.Context, service *app.StoreService, previ
 	if served.pages != nil && s.flags.console == "" { // the console shares the address of --listen
 		served.endpoints.HandleFunc("/", s.servePage)
 	}
-	served.replaced, served.setReplaced = context.WithCancel(context.Background())
+	served.replaced, served.markReplaced = context.WithCancel(context.Background())
 	return served, nil
 }
 
@@ -116,7 +119,8 @@ func (s *storeServer) servePage(w http.ResponseWriter, req *http.Request) {
 	if req.Header.Get("Accept") == "text/event-stream" {
 		ctx, cancel := context.WithCancel(req.Context())
 		defer cancel()
-		defer context.AfterFunc(site.replaced, cancel)()
+		unwatch := context.AfterFunc(site.replaced, cancel)
+		defer unwatch()
 		req = req.WithContext(ctx)
 	}
 	site.pages.ServeHTTP(w, req)
@@ -130,25 +134,27 @@ func (s *storeServer) run(ctx context.Context, files *settings.Watcher) error {
 		stopMetrics := site.WatchBrokers(s.metrics.Telemetry)
 		untilReplaced := func(running context.Context) error {
 			for running.Err() == nil && s.current.Load() == site {
-				s.followChange(ctx, running, site, files)
+				s.awaitChangeAndReload(ctx, running, site, files)
 			}
 			return nil // this stops site.Run
 		}
 		err := daemon.RunUntilOneEnds(ctx, []func(context.Context) error{site.Run, untilReplaced})
 		stopMetrics()
 		next := s.current.Load()
-		if next != site {
-			site.Service.CloseExcept(next.Service)
+		if next == site { // it has ended without a reload
+			return err
 		}
-		if next == site || err != nil || ctx.Err() != nil {
+		site.Service.CloseExcept(next.Service) // keeps the connections that the two share
+		if err != nil || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// followChange waits until the file or the virtual hosts change, and then tries to replace the site. running is the
-// site's own context, and the wait ends with it. The new site is opened with ctx, because it must outlive the old one.
-func (s *storeServer) followChange(ctx, running context.Context, site *servedSite, files *settings.Watcher) {
+// awaitChangeAndReload waits until the file or the virtual hosts change, and then tries to replace the site. running is
+// the site's own context, and the wait ends with it. The new site is opened with ctx, because it must outlive the old
+// one.
+func (s *storeServer) awaitChangeAndReload(ctx, running context.Context, site *servedSite, files *settings.Watcher) {
 	var fileChanged, hostsChanged bool
 	_ = daemon.RunUntilOneEnds(running, []func(context.Context) error{ // neither fails
 		func(waiting context.Context) error {
@@ -197,7 +203,8 @@ func (s *storeServer) dropRevokedTokens(ctx context.Context, old *servedSite) {
 }
 
 func (s *storeServer) reloadVirtualHosts(ctx context.Context, old *servedSite) {
-	next, err := s.openSuccessor(ctx, old, old.Service.Unopened())
+	sameConfig := old.Service.Unopened()
+	next, err := s.openSuccessor(ctx, old, sameConfig)
 	if err != nil {
 		s.logger.Error("holdfast: the changed virtual hosts cannot be used, so the earlier ones stay in force", "error", err)
 		return
@@ -208,7 +215,7 @@ func (s *storeServer) reloadVirtualHosts(ctx context.Context, old *servedSite) {
 // replace directs new requests to next at once, even while the old site is still stopping.
 func (s *storeServer) replace(old, next *servedSite) {
 	s.current.Store(next)
-	old.setReplaced()
+	old.markReplaced()
 }
 
 // openChanged reads the configuration again, and opens its site. It watches the files that it has read even if they

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 )
 
-// watch is serve without a store. It polls the sources in cfg, and serves the results until ctx ends.
-func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, logger *slog.Logger) error {
+// serveWithoutStore polls the sources in cfg, and serves the results until ctx ends.
+func (f *serveFlags) serveWithoutStore(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, logger *slog.Logger) error {
 	metrics, err := daemon.NewMetrics(r.Version)
 	if err != nil {
 		return err
@@ -47,7 +47,8 @@ func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 // warnIfNoQueueIsWatched warns if serve without a store has no queue to check. It finds queues by itself only on
 // RabbitMQ, whose URLs are the ones with a virtual host.
 func warnIfNoQueueIsWatched(cfg app.GatherConfig, logger *slog.Logger) {
-	if cfg.Broker.URL != "" && app.VHostOf(cfg.Broker.URL) == "" && len(cfg.Service.Queues) == 0 {
+	hasOtherBrokerThanRabbitMQ := cfg.Broker.URL != "" && app.VHostOf(cfg.Broker.URL) == ""
+	if hasOtherBrokerThanRabbitMQ && len(cfg.Service.Queues) == 0 {
 		logger.Warn("holdfast: no queue is watched, only whether the broker answers: name them with --queue, or pass --webhook")
 	}
 }

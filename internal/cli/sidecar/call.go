@@ -63,10 +63,11 @@ func (c *call) outcome(resp *workerResponse, sendsReplies bool, publisher *Publi
 	if err != nil && c.shared {
 		return nil, &batching.SharedError{Err: err}
 	}
-	if err == nil {
-		err = publisher.publish(c.ctx, c.message, resp.Publications)
-		c.publishFailed = err != nil
+	if err != nil {
+		return nil, err
 	}
+	err = publisher.publish(c.ctx, c.message, resp.Publications)
+	c.publishFailed = err != nil
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func CallOnce(ctx context.Context, handle holdfast.Handler, m *holdfast.Message,
 	}
 	err := call()
 	if down, isDown := errors.AsType[awaitError](err); isDown {
-		if !comesBack(ctx, down.HoldfastAwait(), min(timeout, restartWait)) {
+		if !awaitReachable(ctx, down.HoldfastAwait(), min(timeout, restartWait)) {
 			return Answer{}, err
 		}
 		err = call()
@@ -52,7 +52,8 @@ func CallOnce(ctx context.Context, handle holdfast.Handler, m *holdfast.Message,
 	return Answer{string(verdictOfError(err)), err.Error()}, ctx.Err()
 }
 
-func comesBack(ctx context.Context, ready Probe, within time.Duration) bool {
+// awaitReachable polls the probe ready, and reports whether it has passed in time.
+func awaitReachable(ctx context.Context, ready Probe, within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for ready(ctx) != nil {
@@ -79,8 +80,8 @@ func verdictOfError(err error) verdict {
 		HoldfastVerdict() (string, time.Duration)
 	}
 	if errors.As(err, &withVerdict) {
-		kind, _ := withVerdict.HoldfastVerdict()
-		if v, err := parseVerdict(kind); err == nil {
+		word, _ := withVerdict.HoldfastVerdict()
+		if v, err := parseVerdict(word); err == nil {
 			return v
 		}
 	}

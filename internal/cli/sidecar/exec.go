@@ -20,9 +20,9 @@ const (
 	// command may have inherited the pipes, and keep them open.
 	waitDelay = 2 * time.Second
 
-	// maxVariable is the longest value of an environment variable, in bytes. It is below Linux's limit for one
+	// maxVariableBytes is the longest value of an environment variable, in bytes. It is below Linux's limit for one
 	// variable.
-	maxVariable = 64 << 10
+	maxVariableBytes = 64 << 10
 )
 
 // ExecConfig configures the command that runs for each message.
@@ -66,7 +66,7 @@ func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 	}
 	cmd.Stdin = bytes.NewReader(m.Body)
 	cmd.WaitDelay = waitDelay
-	killGroup(cmd)
+	killGroupOnCancel(cmd)
 	var stderr excerpt
 	cmd.Stderr = &stderr
 	var stdout *limitedBuffer // nil unless a reply is wanted
@@ -74,8 +74,8 @@ func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		stdout = &limitedBuffer{max: maxReply}
 		cmd.Stdout = stdout
 	}
-	err := cmd.Run()
-	if err := c.exitOutcome(ctx, err, stderr.text()); err != nil {
+	runErr := cmd.Run()
+	if err := c.exitOutcome(ctx, runErr, stderr.text()); err != nil {
 		return nil, err
 	}
 	switch {
@@ -150,7 +150,7 @@ func inheritedEnv(environ []string, hide func(name string) bool) []string {
 func messageEnv(m *holdfast.Message) []string {
 	var out []string
 	set := func(name, value string) {
-		if validVariable(value) {
+		if fitsInVariable(value) {
 			out = append(out, name+"="+value)
 		}
 	}
@@ -159,14 +159,14 @@ func messageEnv(m *holdfast.Message) []string {
 	}
 	set("HOLDFAST_CONTENT_TYPE", m.ContentType)
 	set("HOLDFAST_CONTENT_ENCODING", m.ContentEncoding)
-	for _, f := range headersOf(m, validVariable) {
+	for _, f := range headersOf(m, fitsInVariable) {
 		set("HOLDFAST_HEADER_"+envName(f.name), f.value)
 	}
 	return out
 }
 
-func validVariable(value string) bool {
-	return !strings.ContainsRune(value, 0) && len(value) <= maxVariable
+func fitsInVariable(value string) bool {
+	return !strings.ContainsRune(value, 0) && len(value) <= maxVariableBytes
 }
 
 // envName turns a header's name into one that a shell can use.

@@ -77,7 +77,7 @@ type openCheck struct {
 // check is the [Probe]. Concurrent callers share an open check. A failure counts at once. Without an answer, check
 // fails after healthTimeout, unless a late pass excuses the delay.
 func (l *checkLimiter) check(ctx context.Context) error {
-	if l.hasJustPassedLate() {
+	if l.hasFreshLatePass() {
 		return nil
 	}
 	asked := time.Now()
@@ -95,24 +95,24 @@ func (l *checkLimiter) check(ctx context.Context) error {
 			return ctx.Err()
 		case <-time.After(time.Until(deadline)):
 		}
-		if !l.isOnlySlow() {
+		if !l.isExcusedAsSlow() {
 			return errCheckUnanswered
 		}
 	}
 	return nil // there is no answer yet, but the service is only slow
 }
 
-// hasJustPassedLate reports whether a late pass has only just ended. The callers that waited for that check may have
+// hasFreshLatePass reports whether a late pass has only just ended. The callers that waited for that check may have
 // given up by then, so its result goes to the callers that come next.
-func (l *checkLimiter) hasJustPassedLate() bool {
+func (l *checkLimiter) hasFreshLatePass() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.latePass.at) < healthTimeout
 }
 
-// isOnlySlow reports whether a recent late pass excuses the open checks. The excuse ends when an open check has taken
-// twice as long as that pass did.
-func (l *checkLimiter) isOnlySlow() bool {
+// isExcusedAsSlow reports whether a recent late pass excuses the open checks. The excuse ends when an open check has
+// taken twice as long as that pass did.
+func (l *checkLimiter) isExcusedAsSlow() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.latePass.took > maxSlowCheck || time.Since(l.latePass.at) > slowCheckMemory {
@@ -139,7 +139,8 @@ func (l *checkLimiter) joinOrBeginCheck() (_ *openCheck, nextPass <-chan struct{
 	l.open = append(l.open, c)
 	go func() {
 		defer cancel()
-		l.end(c, l.run(ctx))
+		err := l.run(ctx)
+		l.end(c, err)
 	}()
 	return c, l.nextPass
 }

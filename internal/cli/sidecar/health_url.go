@@ -12,7 +12,7 @@ import (
 // HealthProbe returns a probe that asks a service's own health URL, and passes on a 2xx. It logs each failure that
 // differs from the previous answer, so that a wrong URL shows.
 func HealthProbe(url string, logger *slog.Logger) (Probe, error) {
-	parsed, err := parseURL(url)
+	parsed, err := checkedHTTPURL(url)
 	if err != nil {
 		return nil, err
 	}
@@ -31,11 +31,14 @@ type healthEndpoint struct {
 	limiter checkLimiter
 
 	mu         sync.Mutex
-	lastStatus healthStatusError // 0 for a success, and -1 for no answer
+	lastStatus healthStatusError // of the last check; 0 for a success, or statusNoAnswer
 }
 
 // healthStatusError is the status of a response that is not 2xx.
 type healthStatusError int
+
+// statusNoAnswer is recorded for a check that has failed without a response.
+const statusNoAnswer healthStatusError = -1
 
 func (e healthStatusError) Error() string {
 	return fmt.Sprintf("HTTP %d %s", int(e), http.StatusText(int(e)))
@@ -48,7 +51,7 @@ func (h *healthEndpoint) probe(ctx context.Context) error {
 	}
 	status, answered := errors.AsType[healthStatusError](err)
 	if err != nil && !answered {
-		status = -1
+		status = statusNoAnswer
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

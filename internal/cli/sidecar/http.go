@@ -43,7 +43,7 @@ var validToken = regexp.MustCompile(`^[!-~]{16,256}$`) // printable ASCII, witho
 // HTTP returns a handler that posts each message to an endpoint, whose response gives the verdict. If the endpoint is
 // unreachable, the handler returns a [holdfast.Await] error, which makes the consumer pause until the endpoint is back.
 func HTTP(cfg HTTPConfig) (Handler, error) {
-	u, err := parseURL(cfg.URL)
+	u, err := checkedHTTPURL(cfg.URL)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("sidecar: %w", err)
@@ -54,7 +54,8 @@ func HTTP(cfg HTTPConfig) (Handler, error) {
 	return e.handle, nil
 }
 
-func parseURL(text string) (string, error) {
+// checkedHTTPURL returns text as a URL for requests. It fails unless that is an http or https URL with a host.
+func checkedHTTPURL(text string) (string, error) {
 	u, err := address.Parse(text)
 	switch {
 	case err != nil:

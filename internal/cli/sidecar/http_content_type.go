@@ -23,10 +23,10 @@ var (
 	jsonBeginning = regexp.MustCompile(`^\s*(\{\s*["}]|\[\s*["{\[\]])`)
 )
 
-// describeBody corrects the content type and encoding of a request, so that a web framework parses its body. Many
-// producers set no content type. A framework then refuses the body, or hands its handler an empty one, which can pass
-// for a success. So a body without a type is labelled as JSON if it looks like JSON.
-func describeBody(h http.Header, body []byte) {
+// correctContentHeaders corrects the content type and encoding of a request, so that a web framework parses its body.
+// Many producers set no content type. A framework then refuses the body, or hands its handler an empty one, which can
+// pass for a success. So a body without a type is labelled as JSON if it looks like JSON.
+func correctContentHeaders(h http.Header, body []byte) {
 	encoding := withoutCharset(h.Get("Content-Encoding"))
 	h.Del("Content-Encoding")
 	if encoding != "" {

@@ -13,7 +13,7 @@ import (
 // control character or a name with a space, because each request with them would be refused.
 func setHeaders(h http.Header, m *holdfast.Message) {
 	set := func(name, value string) {
-		if validName(name) && validValue(value) {
+		if isValidHeaderName(name) && isValidHeaderValue(value) {
 			h.Set(name, value)
 		}
 	}
@@ -33,19 +33,20 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 	for _, f := range headersOf(m, survivesHTTP) {
 		set("Holdfast-Header-"+f.name, f.value)
 	}
-	describeBody(h, m.Body)
+	correctContentHeaders(h, m.Body)
 }
 
-// validName reports whether s is a token of RFC 9110.
-func validName(s string) bool {
-	return s != "" && strings.IndexFunc(s, func(r rune) bool {
+// isValidHeaderName reports whether s is a token of RFC 9110.
+func isValidHeaderName(s string) bool {
+	isForbidden := func(r rune) bool {
 		isAlphanumeric := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
 		return !isAlphanumeric && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
-	}) < 0
+	}
+	return s != "" && !strings.ContainsFunc(s, isForbidden)
 }
 
-// validValue reports whether s has no control character but the tab.
-func validValue(s string) bool {
+// isValidHeaderValue reports whether s has no control character but the tab.
+func isValidHeaderValue(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool {
 		isControl := r < ' ' || r == 0x7f
 		return isControl && r != '\t'
@@ -55,7 +56,7 @@ func validValue(s string) bool {
 // survivesHTTP reports whether an HTTP header can carry value. HTTP would trim a value of only spaces and tabs to
 // nothing, and such a value may be binary data, such as the single byte 9.
 func survivesHTTP(value string) bool {
-	return validValue(value) && (value == "" || strings.Trim(value, " \t") != "")
+	return isValidHeaderValue(value) && (value == "" || strings.Trim(value, " \t") != "")
 }
 
 // cloudEventHeaders returns the HTTP headers for a CloudEvent in binary mode, and nil for any other message. Such an

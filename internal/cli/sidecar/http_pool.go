@@ -73,22 +73,23 @@ func (c *connection) do(req *http.Request) (*http.Response, error) {
 // the service. So post sends the request once more on a new connection, and returns the second result.
 func (c *connection) post(req *http.Request, body []byte) (resp *http.Response, sent bool, err error) {
 	ctx := req.Context()
-	var first requestTrace
-	resp, err = c.do(req.WithContext(first.trace(ctx)))
-	if ctx.Err() != nil || !first.hitStaleConnection(resp, err) {
-		return resp, !first.connecting.Load(), err
+	var firstTry requestTrace
+	resp, err = c.do(req.WithContext(firstTry.attachTo(ctx)))
+	if ctx.Err() != nil || !firstTry.hitStaleConnection(resp, err) {
+		gotNoConnection := firstTry.connecting.Load()
+		return resp, !gotNoConnection, err
 	}
 	if err == nil {
 		_ = resp.Body.Close()
 	}
 	c.client.CloseIdleConnections()
 	c.client = newClient()
-	again := req.Clone(ctx)
+	secondReq := req.Clone(ctx)
 	if len(body) > 0 {
-		again.Body = io.NopCloser(bytes.NewReader(body))
+		secondReq.Body = io.NopCloser(bytes.NewReader(body))
 	}
-	again.Header.Set("Holdfast-Redelivered", "true")
-	resp, err = c.do(again)
+	secondReq.Header.Set("Holdfast-Redelivered", "true")
+	resp, err = c.do(secondReq)
 	// It counts as sent even if the new connection has failed, because the first request may have crashed the service.
 	return resp, true, err
 }
@@ -100,7 +101,8 @@ type requestTrace struct {
 	answered   atomic.Bool // the first byte of a response has arrived
 }
 
-func (t *requestTrace) trace(ctx context.Context) context.Context {
+// attachTo returns a context whose request records its progress in t.
+func (t *requestTrace) attachTo(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { t.connecting.Store(true) },
 		GotConn: func(c httptrace.GotConnInfo) {

@@ -19,8 +19,8 @@ const (
 	// maxReply bounds the bytes of a reply, which is kept in memory.
 	maxReply = 16 << 20
 
-	// maxDrain is how much of an unused response body is read, so that its connection can be used again.
-	maxDrain = 64 << 10
+	// maxDrainBytes is how much of an unused response body is read, so that its connection can be used again.
+	maxDrainBytes = 64 << 10
 
 	// drainTime limits the time for that read, because some responses never end.
 	drainTime = time.Second
@@ -97,8 +97,9 @@ func drainAndClose(resp *http.Response, cancel context.CancelFunc) {
 	if resp.Body == http.NoBody {
 		return
 	}
-	defer time.AfterFunc(drainTime, cancel).Stop()
-	_, _ = io.CopyN(io.Discard, resp.Body, maxDrain)
+	giveUpTimer := time.AfterFunc(drainTime, cancel)
+	defer giveUpTimer.Stop()
+	_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes)
 	_ = resp.Body.Close()
 }
 

@@ -66,10 +66,10 @@ func isTombstone(m *holdfast.Message) bool {
 	return len(m.Body) == 0 && m.Headers[broker.HeaderPrefix+"record-tombstone"] == "true"
 }
 
-// maxEncodedHeaders is the room, in bytes, for all headers of a message that become JSON. Those that become base64 get
+// encodedHeadersRoom is the room, in bytes, for all headers of a message that become JSON. Those that become base64 get
 // the same room again, and a header that does not fit is left out. Some libraries keep stack traces in such headers,
 // and many servers refuse a request with 8 KB of headers.
-const maxEncodedHeaders = 1 << 10
+const encodedHeadersRoom = 1 << 10
 
 // headersOf returns the headers of m as text, sorted by name. carries reports whether the transport, such as HTTP, can
 // carry a text unchanged. Other texts and binary values become base64, and lists and tables become JSON.
@@ -83,8 +83,8 @@ func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataF
 			*room -= size
 		}
 	}
-	jsonRoom := maxEncodedHeaders
-	binaryRoom := maxEncodedHeaders
+	jsonRoom := encodedHeadersRoom
+	binaryRoom := encodedHeadersRoom
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 			continue

@@ -29,7 +29,7 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	case field == "correlation_id":
 		read = func(m *holdfast.Message) string { return m.CorrelationID }
 	case source == "header" && path != "":
-		read = func(m *holdfast.Message) string { return textAt(m.Headers, path) }
+		read = func(m *holdfast.Message) string { return headerTextAt(m.Headers, path) }
 	case source == "body" && path != "":
 		read = bodyKey(path, logger)
 	default:
@@ -69,7 +69,7 @@ func bodyKey(path string, logger *slog.Logger) func(*holdfast.Message) string {
 // Otherwise several fields may match, such as the items of a list. It then takes the greatest text, so that a body
 // always gives the same key.
 func keyInBody(tree *content.Value, path string) (key string) {
-	take := func(v *content.Value) {
+	keepGreatest := func(v *content.Value) {
 		// Own is set for an object that also counts as one value, such as an XML element with attributes.
 		if kind := cmp.Or(v.Own, v).Kind; kind != content.Null && kind != content.Unreadable {
 			key = max(key, v.String())
@@ -81,17 +81,17 @@ func keyInBody(tree *content.Value, path string) (key string) {
 	}
 	exact = cmp.Or(tree.Member(path), exact) // a field whose name is the whole path, dots included, comes first
 	if exact != nil {
-		take(exact)
+		keepGreatest(exact)
 	} else {
-		tree.At(path, take)
+		tree.At(path, keepGreatest) // calls it for each field that matches
 	}
 	return key
 }
 
-// textAt returns the text at a path such as meta.tenant in nested headers, or "". As in Holdfast's filters, a name may
-// contain dots, and its case does not matter. Of several matches it takes the greatest, because the order of a map is
-// random.
-func textAt(tree any, path string) (text string) {
+// headerTextAt returns the text at a path such as meta.tenant in nested headers, or "". As in Holdfast's filters, a
+// name may contain dots, and its case does not matter. Of several matches it takes the greatest, because the order of a
+// map is random.
+func headerTextAt(tree any, path string) (text string) {
 	members, _ := tree.(map[string]any)
 	if value, ok := members[path]; ok {
 		return keyText(value)
@@ -101,10 +101,10 @@ func textAt(tree any, path string) (text string) {
 			text = max(text, keyText(value))
 			continue
 		}
-		n := len(name)
-		beginsPath := n < len(path) && path[n] == '.' && strings.EqualFold(name, path[:n])
+		nameEnd := len(name)
+		beginsPath := nameEnd < len(path) && path[nameEnd] == '.' && strings.EqualFold(name, path[:nameEnd])
 		if beginsPath {
-			text = max(text, textAt(value, path[n+1:]))
+			text = max(text, headerTextAt(value, path[nameEnd+1:]))
 		}
 	}
 	return text

@@ -27,8 +27,8 @@ func TestExcerpt(t *testing.T) {
 		"white space":       {" \n\t", ""},
 		"short":             {" no such customer\n", "no such customer"},
 		"bytes that are no": {"a\xffb", "a\ufffdb"},
-		"as long as may be": {strings.Repeat("x", maxText), strings.Repeat("x", maxText)},
-		"one byte more":     {first + strings.Repeat("x", maxText-len(first+last)+1) + last, ""},
+		"as long as may be": {strings.Repeat("x", maxOutputInError), strings.Repeat("x", maxOutputInError)},
+		"one byte more":     {first + strings.Repeat("x", maxOutputInError-len(first+last)+1) + last, ""},
 		"long":              {first + strings.Repeat("x", 1<<20) + last, ""},
 		"long, of 4 bytes":  {first + strings.Repeat("𝄞", 5000) + last, ""},
 		"and one off":       {first + "x" + strings.Repeat("𝄞", 5000) + last, ""},
@@ -42,7 +42,7 @@ func TestExcerpt(t *testing.T) {
 			}
 			got := keptText(&e)
 			cut := strings.HasPrefix(got, first) && strings.Contains(got, "\n[…]\n") && strings.HasSuffix(got, last)
-			if len(got) > maxText || !utf8.ValidString(got) || got != c.want && (c.want != "" || !cut) {
+			if len(got) > maxOutputInError || !utf8.ValidString(got) || got != c.want && (c.want != "" || !cut) {
 				t.Errorf("%s, by %d: %d bytes: %.60q … %q", name, size, len(got), got, got[max(len(got)-30, 0):])
 			}
 		}
@@ -68,7 +68,7 @@ func TestExcerpt_keeps_the_line_that_names_the_cause(t *testing.T) {
 		} {
 			var e excerpt
 			_, _ = e.Write([]byte(said))
-			if got := keptText(&e); fingerprint.Line(got) != want || len(got) > maxText {
+			if got := keptText(&e); fingerprint.Line(got) != want || len(got) > maxOutputInError {
 				t.Fatalf("%.40q, padded by %d: %d bytes with the cause %q, want %q", said, pad, len(got), fingerprint.Line(got), want)
 			}
 		}

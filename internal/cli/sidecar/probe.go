@@ -27,4 +27,4 @@ func ExecProbe(cfg ExecConfig) Probe {
 }
 
 // Probe is the [Probe] of the workers. It fails while none of them is ready.
-func (w *Workers) Probe(ctx context.Context) error { return w.probeReady(ctx) }
+func (w *Workers) Probe(ctx context.Context) error { return w.checkSomeWorkerReady(ctx) }

@@ -4,6 +4,6 @@ package sidecar
 
 import "os/exec"
 
-// killGroup leaves the default: the command alone is killed. There are no
+// killGroupOnCancel leaves the default: the command alone is killed. There are no
 // process groups here.
-func killGroup(*exec.Cmd) {}
+func killGroupOnCancel(*exec.Cmd) {}

@@ -95,17 +95,17 @@ func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 	// The sender publishes the messages that the program sends apart from its verdicts.
 	p.sender = &programSender{publisher: cfg.Publisher, answer: p.send, latest: map[sendOrder]chan struct{}{}}
 	ctx, cancel := context.WithCancel(context.Background())
-	written := make(chan struct{})
+	writerDone := make(chan struct{})
 	go p.read()
 	go func() {
-		defer close(written)
+		defer close(writerDone)
 		p.write(ctx)
 	}()
 	return func() {
 		p.sender.close()
 		cancel()
 		select {
-		case <-written:
+		case <-writerDone:
 		case <-time.After(exitWait): // the program no longer reads
 		}
 	}
@@ -114,11 +114,11 @@ func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 // write writes the unsent lines whenever there are some, and once more when ctx ends. It has its own goroutine so that
 // no call waits for the pipe. Calls then time out even if the program does not read.
 func (p *Program) write(ctx context.Context) {
-	for last := false; !last; {
+	for isLastRound := false; !isLastRound; {
 		select {
 		case <-p.hasUnsent:
 		case <-ctx.Done():
-			last = true
+			isLastRound = true
 		}
 		p.mu.Lock()
 		lines := p.unsent

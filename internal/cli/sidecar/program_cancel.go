@@ -37,23 +37,23 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	}
 	// The goroutine can outlive this function. It goes on waiting if ctx ends first. If the invocation hangs, it also
 	// marks the program as needing a restart until the invocation ends.
-	waited := make(chan struct{})
+	endedOrHung := make(chan struct{})
 	go func() {
 		hangs := p.awaitCancelled(inv, confirmed)
-		close(waited)
+		close(endedOrHung)
 		if hangs && p.cfg.AnswersEveryCall {
 			inv.queue.liveness.watchHungCall(inv.answered)
 		}
 	}()
 	select {
-	case <-waited:
+	case <-endedOrHung:
 	case <-ctx.Done():
 	}
 	// After its own timeout, the consumer waits only a little longer for its handler. So give the invocation a short
 	// time to end.
 	if ctx.Err() != nil && errors.Is(cancelReason(ctx), errTimeout) {
 		select {
-		case <-waited:
+		case <-endedOrHung:
 		case <-time.After(exitWait):
 		}
 	}
@@ -76,7 +76,7 @@ func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (ha
 	case <-confirmed:
 	case <-inv.answered:
 	case <-p.ended:
-	case <-time.After(p.untilOthersAreLate(inv) + stuckAfter):
+	case <-time.After(p.untilOtherQueuesTimeOut(inv) + stuckAfter):
 		p.End(ErrProgramStuck)
 	}
 	hangsAfter := exitWait // short, because with protocol 1 no verdict may come
@@ -92,9 +92,9 @@ func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (ha
 	return false
 }
 
-// untilOthersAreLate returns the time until all running invocations of other queues have reached their timeouts. Until
-// then, one of them may be blocking the program's event loop with legitimate work.
-func (p *Program) untilOthersAreLate(inv *invocation) (longest time.Duration) {
+// untilOtherQueuesTimeOut returns the time until all running invocations of other queues have reached their timeouts.
+// Until then, one of them may be blocking the program's event loop with legitimate work.
+func (p *Program) untilOtherQueuesTimeOut(inv *invocation) (longest time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.pending {

@@ -27,7 +27,7 @@ type checkHistory struct {
 	deadConnection bool      // the last check kept finding a dead connection
 	lastError      error     // the result of the last check
 	failingSince   time.Time // since when the check has failed with errors that a restart may cure, or zero
-	broken         string    // why the program needs a restart, or ""
+	restartReason  string    // why the program needs a restart, or ""
 }
 
 // CheckHealth is a [Probe] that calls the program's own health check, and tells the program if the results show that it
@@ -41,16 +41,17 @@ func (p *Program) CheckHealth(ctx context.Context) error {
 	if err != nil && ctx.Err() != nil { // the caller has given up, so the error stays out of the history
 		return err
 	}
-	dead := p.checkHistory.isDeadConnection(err)
-	if dead {
+	foundDeadConnection := p.checkHistory.isDeadConnection(err)
+	if foundDeadConnection {
 		// Report no outage. Failures in an outage spend no attempt, so the message that has broken the connection would
 		// be retried for ever. programLiveness asks for the restart instead.
 		err = nil
 	}
 	hangs := p.checkLimiter.hasCheckOpenFor(p.checkHistory.hangLimit())
+	newReason := p.checkHistory.add(err, foundDeadConnection, hangs)
 	// Only a program with protocol 2 (AnswersEveryCall) understands the report.
-	if why := p.checkHistory.add(err, dead, hangs); why != "" && p.cfg.AnswersEveryCall {
-		p.reportBroken(why)
+	if newReason != "" && p.cfg.AnswersEveryCall {
+		p.reportBroken(newReason)
 	}
 	return err
 }
@@ -100,18 +101,18 @@ func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	case restartMayCure && time.Since(h.failingSince) >= restartIfFailingFor:
 		why = "its health check has failed for 30 minutes, and not for a failed connection"
 	}
-	before := h.broken
-	h.broken = why
-	if before != "" {
+	wasBroken := h.restartReason != ""
+	h.restartReason = why
+	if wasBroken {
 		return ""
 	}
 	return why
 }
 
-func (h *checkHistory) state() (broken string, deadConnection bool) {
+func (h *checkHistory) state() (restartReason string, deadConnection bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.broken, h.deadConnection
+	return h.restartReason, h.deadConnection
 }
 
 // runHealthCheck asks the program to run its check once, and waits for the answer. With protocol 1, it gives up after

@@ -57,7 +57,7 @@ func (p *Program) read() {
 		case in.Checked != "":
 			p.endCheck(in.Checked, in)
 		case in.Mask != "":
-			p.mask(&in.maskRequest)
+			p.sendMaskedText(&in.maskRequest)
 		}
 	}
 	p.End(cmp.Or(p.inputError(), ErrProgramEnded))

@@ -14,11 +14,11 @@ import (
 // invocation is one run of a program's handler, with one message or a batch. A queue has as many "slots" as its
 // concurrency, and an invocation takes up one until each of its messages has a verdict. Program.mu guards the fields.
 type invocation struct {
-	queue    *ProgramQueue
-	ids      []string // of its messages; the first also names the invocation
-	deadline time.Time
-	left     int           // how many messages have no verdict yet
-	answered chan struct{} // closed when left reaches 0
+	queue      *ProgramQueue
+	ids        []string // of its messages; the first also names the invocation
+	deadline   time.Time
+	unanswered int           // how many messages have no verdict yet
+	answered   chan struct{} // closed when unanswered reaches 0
 
 	cancelled error            // why it was cancelled, or nil
 	stack     *workerException // where the handler was at the cancellation, if the program has said so
@@ -51,12 +51,12 @@ func (p *Program) roundTrip(q *ProgramQueue, calls []*call, timeout time.Duratio
 		}
 		return
 	}
-	late := time.NewTimer(timeout)
-	defer late.Stop()
+	timeoutTimer := time.NewTimer(timeout)
+	defer timeoutTimer.Stop()
 	select {
 	case <-inv.answered:
 	case <-p.ended:
-	case <-late.C:
+	case <-timeoutTimer.C:
 		p.cancel(ctx, inv, errTimeout)
 	case <-ctx.Done():
 		p.cancel(ctx, inv, cancelReason(ctx))
@@ -71,7 +71,7 @@ func (p *Program) sendCalls(q *ProgramQueue, calls []*call, timeout time.Duratio
 	if p.err != nil || calls[0].ctx.Err() != nil {
 		return nil
 	}
-	inv := &invocation{queue: q, deadline: time.Now().Add(timeout), left: len(calls), answered: make(chan struct{})}
+	inv := &invocation{queue: q, deadline: time.Now().Add(timeout), unanswered: len(calls), answered: make(chan struct{})}
 	var requests [][]byte
 	for _, c := range calls {
 		c.shared = len(calls) > 1
@@ -80,7 +80,7 @@ func (p *Program) sendCalls(q *ProgramQueue, calls []*call, timeout time.Duratio
 		requests = append(requests, c.request)
 		c.request = nil // if c is sent again, it gets a new id
 	}
-	p.sendLocked(slices.Concat([]byte(`{"queue":`), q.name, []byte(`,"messages":[`), bytes.Join(requests, []byte(",")), []byte("]}")))
+	p.sendLocked(slices.Concat([]byte(`{"queue":`), q.nameAsJSON, []byte(`,"messages":[`), bytes.Join(requests, []byte(",")), []byte("]}")))
 	return inv
 }
 
@@ -98,8 +98,8 @@ func (p *Program) finishLocked(id string, resp *workerResponse) {
 		return
 	}
 	delete(p.pending, id)
-	c.invocation.left--
-	if c.invocation.left == 0 {
+	c.invocation.unanswered--
+	if c.invocation.unanswered == 0 {
 		<-c.invocation.queue.slots
 		close(c.invocation.answered)
 	}
@@ -113,8 +113,9 @@ func (p *Program) finishLocked(id string, resp *workerResponse) {
 func (c pendingCall) giveResult(resp *workerResponse) {
 	// Only a program that answers every call shows whether an abandoned invocation still runs.
 	stillRuns := c.invocation.abandoned && c.invocation.queue.program.cfg.AnswersEveryCall
+	wasCancelled := c.invocation.cancelled != nil
 	switch {
-	case c.invocation.cancelled == nil, resp.Verdict == string(done):
+	case !wasCancelled, resp.Verdict == string(done):
 		c.result <- callResult{response: resp}
 	case c.shared && !stillRuns:
 		// Any message of the batch may have been the slow one, so each runs again alone. That is impossible while the
@@ -130,12 +131,12 @@ func (c pendingCall) giveResult(resp *workerResponse) {
 	}
 }
 
-// earlierCall looks for an invocation that is still running with the message m, as after a timeout or a reconnect.
+// findRunningCall looks for an invocation that is still running with the message m, as after a timeout or a reconnect.
 // ended is nil if there is none.
 //
 // Two messages with the same body and no id may be different messages. They count as the same only if the earlier call
 // was cancelled.
-func (p *Program) earlierCall(q *ProgramQueue, m *holdfast.Message) (ended <-chan struct{}, abandoned bool) {
+func (p *Program) findRunningCall(q *ProgramQueue, m *holdfast.Message) (ended <-chan struct{}, abandoned bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.pending {

@@ -41,9 +41,9 @@ type programLiveness struct {
 	hungCalls int // cancelled invocations that have not ended in time, and still run
 
 	// The next success resets these.
-	deadPart   string    // says which pool or connection is dead, or is empty
-	failsLong  bool      // see longFailureReason
-	nextCallAt time.Time // while deadPart is set, calls wait until then
+	deadPart         string    // says which pool or connection is dead, or is empty
+	hasFailedTooLong bool      // see longFailureReason
+	nextCallAt       time.Time // while deadPart is set, calls wait until then
 }
 
 // reason returns why the program needs a restart, or "". A long run of failures is weak evidence, so it counts here
@@ -55,7 +55,7 @@ func (l *programLiveness) reason() string {
 	switch {
 	case l.hungCalls > 0:
 		return hungCallReason
-	case l.failsLong && l.healthCheck == nil:
+	case l.hasFailedTooLong && l.healthCheck == nil:
 		return cmp.Or(l.deadPart, longFailureReason)
 	}
 	return cmp.Or(l.deadPart, checkReason)
@@ -65,8 +65,9 @@ func (l *programLiveness) reason() string {
 // part. A result of zero or less lets it go. waitBefore also records and reports a dead part when it first finds one.
 func (l *programLiveness) waitBefore(c *call) time.Duration {
 	why, wasReported := l.findDeadPart(c)
-	if !wasReported { // a first suspicion must not be due to an outage
-		if why == "" {
+	looksDead := why != ""
+	if !wasReported {
+		if !looksDead {
 			return 0
 		}
 		// Before the first report, rule out that an outage has caused the failures.
@@ -76,13 +77,15 @@ func (l *programLiveness) waitBefore(c *call) time.Duration {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.deadPart == "" && why != "" && l.evidence.answers.lastFailed {
+	isNewlyDead := looksDead && l.deadPart == "" && l.evidence.answers.lastFailed
+	if isNewlyDead {
 		l.deadPart = why
 		l.nextCallAt = time.Now().Add(brokenCallInterval)
 		l.report()
 	}
 	wait := time.Until(l.nextCallAt)
-	if wait <= 0 && l.deadPart != "" && why != "" { // c may test the program, and the next call waits again
+	isStillDead := looksDead && l.deadPart != ""
+	if wait <= 0 && isStillDead { // c goes through to test the program, and the next call waits again
 		l.nextCallAt = time.Now().Add(brokenCallInterval)
 	}
 	return wait
@@ -110,10 +113,10 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 	}
 	l.mu.Lock()
 	overdue := l.evidence.add(c, resp, time.Now())
-	newlyOverdue := overdue && !l.failsLong
-	if !l.evidence.answers.lastFailed {
+	newlyOverdue := overdue && !l.hasFailedTooLong
+	if succeeded := !l.evidence.answers.lastFailed; succeeded {
 		l.deadPart = ""
-		l.failsLong = false
+		l.hasFailedTooLong = false
 		l.nextCallAt = time.Time{}
 	}
 	l.mu.Unlock()
@@ -125,8 +128,8 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.failsLong && l.evidence.answers.lastFailed { // other verdicts may have come during the health check
-		l.failsLong = true
+	if !l.hasFailedTooLong && l.evidence.answers.lastFailed { // other verdicts may have come during the health check
+		l.hasFailedTooLong = true
 		// Tell the program even if it has a health check, and so stays live (see reason). A program that only consumes
 		// then exits. One that also does other work, such as serving HTTP, goes on.
 		l.program.reportBroken(l.queue + ": " + longFailureReason)
@@ -141,7 +144,7 @@ func (l *programLiveness) excuseIfOutage(ctx context.Context) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.evidence.endRun()
+	l.evidence.forgetFailures()
 	return true
 }
 
@@ -169,7 +172,8 @@ func (l *programLiveness) addHungCalls(change int) {
 // report tells the program in the background why it is broken, unless it has recovered by then. The caller may hold
 // l.mu.
 func (l *programLiveness) report() {
-	time.AfterFunc(minProgramUptime-time.Since(l.program.startedAt), func() {
+	delay := minProgramUptime - time.Since(l.program.startedAt) // negative, and so none, for an older program
+	time.AfterFunc(delay, func() {
 		if why := l.reason(); why != "" {
 			l.program.reportBroken(l.queue + ": " + why)
 		}

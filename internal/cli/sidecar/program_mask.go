@@ -25,9 +25,11 @@ func (r *maskRequest) answer() maskAnswer {
 	return maskAnswer{ID: r.Mask, Text: errortext.CredentialsOf(r.Headers).Mask(r.Text)}
 }
 
-func (p *Program) mask(r *maskRequest) {
+func (p *Program) sendMaskedText(r *maskRequest) {
 	answer := r.answer()
-	answer.Shown = p.cfg.ShowsFailure != nil && p.cfg.ShowsFailure(r.OwnLog)
+	if p.cfg.ShowsFailure != nil {
+		answer.Shown = p.cfg.ShowsFailure(r.OwnLog)
+	}
 	p.send(answer)
 }
 

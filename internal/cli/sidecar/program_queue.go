@@ -42,13 +42,13 @@ var errStillRunning = errors.New("an earlier call with this message has not ende
 
 // ProgramQueue passes the messages of one queue to a [Program].
 type ProgramQueue struct {
-	program  *Program
-	cfg      ProgramQueueConfig
-	name     []byte                 // cfg.Name as JSON
-	calls    *batching.Queue[*call] // collects the batches; nil without them
-	slots    chan struct{}          // a semaphore, with an entry for each running invocation of the program's handler
-	liveness *programLiveness
-	begun    begunRequests
+	program    *Program
+	cfg        ProgramQueueConfig
+	nameAsJSON []byte
+	calls      *batching.Queue[*call] // collects the batches; nil without them
+	slots      chan struct{}          // a semaphore, with an entry for each running invocation of the program's handler
+	liveness   *programLiveness
+	begun      begunRequests // recent requests that the program has begun, to recognize their redeliveries
 }
 
 // Queue adds a queue, which works until the program has ended.
@@ -57,7 +57,7 @@ func (p *Program) Queue(cfg ProgramQueueConfig) *ProgramQueue {
 		program: p, cfg: cfg, slots: make(chan struct{}, cfg.Concurrency),
 		liveness: &programLiveness{program: p, queue: cfg.Name, healthCheck: cfg.HealthCheck},
 	}
-	q.name, _ = json.Marshal(cfg.Name) // a string cannot fail
+	q.nameAsJSON, _ = json.Marshal(cfg.Name) // a string cannot fail
 	if cfg.Batch > 0 {
 		q.calls = batching.New[*call](cfg.Batch, cfg.BatchWait)
 		for range cfg.Concurrency {
@@ -92,8 +92,8 @@ func (q *ProgramQueue) sendBatches() {
 
 // Handle is the [Handler].
 func (q *ProgramQueue) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
-	if first := q.begun.find(m); first != nil { // m is a redelivered request, which must not run twice
-		return nil, first.awaitOutcome(ctx.Done())
+	if firstDelivery := q.begun.find(m); firstDelivery != nil { // m is a redelivered request, which must not run twice
+		return nil, firstDelivery.awaitOutcome(ctx.Done())
 	}
 	c := &call{ctx: ctx, message: m, result: make(chan callResult, 1)}
 	reply, err := q.run(c)
@@ -117,8 +117,10 @@ func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 			return nil, retry.outcome(result.err, noWait)
 		}
 		// An empty result means that c should be sent again, unless the program has ended.
-		if _, ended := q.program.Unanswered(); ended != nil {
-			<-q.cfg.Stopping // before the stop, the broker would deliver the message to us again at once
+		if _, endReason := q.program.Unanswered(); endReason != nil {
+			// Wait for the consumer's stop. If the message went back sooner, the broker would redeliver it to us at
+			// once.
+			<-q.cfg.Stopping
 			return nil, handlercall.ErrNotStarted
 		}
 	}
@@ -129,20 +131,20 @@ func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 // program still runs an earlier delivery of the same message. If admit gives up, it returns the handler's error.
 func (q *ProgramQueue) admit(c *call) error {
 	for {
-		var earlier <-chan struct{}
-		var hangs bool
+		var earlierEnded <-chan struct{}
+		var earlierHangs bool
 		mayHaveRun := c.repeated || c.message.Redelivered || c.message.Try > 1
 		if mayHaveRun {
-			earlier, hangs = q.program.earlierCall(q, c.message)
+			earlierEnded, earlierHangs = q.program.findRunningCall(q, c.message)
 		}
 		switch {
-		case hangs: // the earlier call may never end, so the message comes back later
+		case earlierHangs: // the earlier call may never end, so the message comes back later
 			return busy.outcome(errStillRunning, noWait)
-		case earlier == nil && q.liveness.waitBefore(c) <= 0:
+		case earlierEnded == nil && q.liveness.waitBefore(c) <= 0:
 			return nil
 		}
 		select {
-		case <-earlier:
+		case <-earlierEnded:
 		case <-time.After(admissionPoll):
 		case <-q.cfg.Stopping:
 			return handlercall.ErrNotStarted
@@ -174,10 +176,10 @@ func (q *ProgramQueue) runInSlot(calls []*call, timeout time.Duration) {
 	}
 }
 
-// hasTimedOut reports whether the last attempt of m ended with a timeout. After a timeout, each message of a batch
-// should run again alone, but it cannot while that batch still hangs in the program. So the sidecar of the restarted
-// program recognizes such a message by its recorded error, and gives it a batch of its own.
-func hasTimedOut(m *holdfast.Message) bool {
+// lastAttemptTimedOut reports whether the last attempt of m ended with a timeout. After a timeout, each message of a
+// batch should run again alone, but it cannot while that batch still hangs in the program. So the sidecar of the
+// restarted program recognizes such a message by its recorded error, and gives it a batch of its own.
+func lastAttemptTimedOut(m *holdfast.Message) bool {
 	lastError, _ := m.Headers[broker.HeaderError].(string)
 	return strings.Contains(lastError, errTimeout.Error())
 }
@@ -188,8 +190,8 @@ func (q *ProgramQueue) send(c *call) callResult {
 		q.runInSlot([]*call{c}, q.cfg.Timeout)
 		return <-c.result
 	}
-	queue := q.calls.Fresh
-	runsAlone := c.repeated || hasTimedOut(c.message) || batching.NeedsOwnBatch(c.ctx) || handlercall.IsNearCrashLimit(c.ctx)
+	queue := q.calls.Fresh // calls on Fresh are batched together, and each call on Repeated gets a batch of its own
+	runsAlone := c.repeated || lastAttemptTimedOut(c.message) || batching.NeedsOwnBatch(c.ctx) || handlercall.IsNearCrashLimit(c.ctx)
 	if runsAlone {
 		queue = q.calls.Repeated
 	}

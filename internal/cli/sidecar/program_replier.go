@@ -40,8 +40,8 @@ func (d defaultExchange) OpenOutlet(ctx context.Context, _ string, notify func(b
 // NewReplier returns a Replier that opens its channel with the first reply. It returns nil if b does not implement
 // [broker.Outlets].
 func NewReplier(b broker.Publisher) *Replier {
-	outlets, has := b.(broker.Outlets)
-	if !has {
+	outlets, hasOutlets := b.(broker.Outlets)
+	if !hasOutlets {
 		return nil
 	}
 	// A producer needs an exchange's name, which defaultExchange then ignores. This configuration is always valid.
@@ -78,9 +78,9 @@ func (r *Replier) Check() error {
 	return nil
 }
 
-// checkAddress refuses a reply address unless the broker has generated it for a caller, or it is in allowed. Otherwise
-// the sender of a request could make the sidecar publish to any queue.
-func checkAddress(address string, allowed []string) error {
+// checkReplyAddress refuses a reply address unless the broker has generated it for a caller, or it is in allowed.
+// Otherwise the sender of a request could make the sidecar publish to any queue.
+func checkReplyAddress(address string, allowed []string) error {
 	sub := broker.Subscription{ReplyTo: allowed}
 	switch {
 	case address == "":

@@ -27,7 +27,9 @@ func (p *Program) ReportAttached() { p.send(map[string]bool{"attached": true}) }
 
 // ReportAway tells the program that the broker cannot be reached for now, so that its start need not wait for
 // ReportAttached.
-func (p *Program) ReportAway(why error) { p.send(map[string]string{"away": textOf(why)}) }
+func (p *Program) ReportAway(why error) {
+	p.send(map[string]string{"away": textWithoutCredentials(why)})
+}
 
 // reportBroken tells the program that a restart could cure it.
 func (p *Program) reportBroken(why string) { p.send(map[string]string{"broken": why}) }
@@ -35,11 +37,11 @@ func (p *Program) reportBroken(why string) { p.send(map[string]string{"broken": 
 // ReportParked tells the program that m was parked: the broker has confirmed its copy in the queue for failed messages.
 func (q *ProgramQueue) ReportParked(m *holdfast.Message, reason holdfast.Reason, err error) {
 	q.program.send(map[string]any{"parked": map[string]any{
-		"queue": q.cfg.Name, "message": newWorkerRequest(rand.Text(), m), "reason": reason, "error": textOf(err),
+		"queue": q.cfg.Name, "message": newWorkerRequest(rand.Text(), m), "reason": reason, "error": textWithoutCredentials(err),
 	}})
 }
 
-func textOf(err error) string {
+func textWithoutCredentials(err error) string {
 	if err == nil {
 		return ""
 	}

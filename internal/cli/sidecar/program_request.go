@@ -58,14 +58,20 @@ func (p *Program) reply(line *programInput) error {
 	if line.parseErr != nil {
 		return fmt.Errorf("the reply cannot be read: %w", line.parseErr)
 	}
-	if err := p.cfg.Replier.Check(); err != nil || line.When == replyNever {
+	if err := p.cfg.Replier.Check(); err != nil {
 		return err
+	}
+	if line.When == replyNever {
+		return nil
 	}
 	// A reply has only one address, and these are RabbitMQ's headers for further recipients.
 	maps.DeleteFunc(line.Message.Headers, func(name, _ string) bool { return name == "CC" || name == "BCC" })
 	c, err := p.keepReply(line)
-	if err != nil || line.When != replyNow {
+	if err != nil {
 		return err
+	}
+	if line.When != replyNow {
+		return nil // answerCaller sends it, if it applies
 	}
 	err = p.cfg.Replier.send(c.ctx, c.message, line.Message)
 	if isCallerGone(err) { // the handler should still finish its work
@@ -84,11 +90,11 @@ func isCallerGone(err error) bool {
 func (p *Program) keepReply(line *programInput) (*call, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c, runs := p.pending[line.Call]
-	if !runs || c.replies.taken {
+	c, isPending := p.pending[line.Call]
+	if !isPending || c.replies.taken {
 		return nil, errCallEnded
 	}
-	if err := checkAddress(c.message.ReplyTo, c.invocation.queue.cfg.ReplyTo); err != nil {
+	if err := checkReplyAddress(c.message.ReplyTo, c.invocation.queue.cfg.ReplyTo); err != nil {
 		return nil, err
 	}
 	switch {
@@ -136,25 +142,27 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	case replies.ifFailure == nil:
 		return failure
 	}
-	defer close(replies.begun.ended)
+	defer close(replies.begun.ended) // a redelivery of the request may be waiting for this (see awaitOutcome)
 	if failure == nil {
 		if replies.ifDone == nil {
 			return nil
 		}
-		if callerStillWaits := q.sendLastReply(c, replies.ifDone); callerStillWaits {
+		callerStillWaits := q.sendLastReply(c, replies.ifDone)
+		if callerStillWaits {
 			q.sendLastReply(c, replies.ifFailure) // an error is better than no reply
 		}
 		return nil
 	}
 	if c.publishFailed {
-		q.cfg.Logger.Warn("holdfast: a request has failed, because its messages were not published", "error", textOf(failure))
+		q.cfg.Logger.Warn("holdfast: a request has failed, because its messages were not published", "error", textWithoutCredentials(failure))
 	}
 	q.sendLastReply(c, replies.ifFailure)
 	if replies.isRejected {
 		replies.begun.answered = false                           // a redelivery must be parked too, and not count as done
 		return park.outcome(errors.New(failure.Error()), noWait) // only the text, because failure wraps another verdict
 	}
-	failed := &RequestError{Name: replies.name, Text: errortext.CredentialsOf(c.message.Headers).Mask(failure.Error())}
+	maskedText := errortext.CredentialsOf(c.message.Headers).Mask(failure.Error())
+	failed := &RequestError{Name: replies.name, Text: maskedText}
 	return discard.outcome(failed, noWait)
 }
 
@@ -167,7 +175,7 @@ func (q *ProgramQueue) sendLastReply(c *call, reply *workerPublication) (callerS
 		c.replies.begun.answered = true
 		return false
 	}
-	q.cfg.Logger.Warn("holdfast: a reply is lost", "error", textOf(err))
+	q.cfg.Logger.Warn("holdfast: a reply is lost", "error", textWithoutCredentials(err))
 	mayHaveArrived := errors.Is(err, broker.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
 	return !isCallerGone(err) && !mayHaveArrived
 }

@@ -64,7 +64,7 @@ func (e *restartEvidence) hasBrokenPoolFor(c *call) bool {
 func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (overdue bool) {
 	if resp.verdict() == done {
 		e.startError = ""
-		e.endRun()
+		e.forgetFailures()
 	}
 	e.answers.add(c, resp)
 	if !resp.mayBlameProcess() {
@@ -72,7 +72,7 @@ func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (ove
 	}
 	e.brokenPool = resp.Exception.anyInChain(func(x *workerException) bool { return brokenPoolError.MatchString(x.Type) })
 	fingerprint := errortext.Fingerprint(resp.failure(retry))
-	if e.answers.count == 1 {
+	if isFirstAnswer := e.answers.count == 1; isFirstAnswer {
 		e.startError = fingerprint
 	}
 	isNew := c.message.Attempt <= 1 && c.message.Lap == 0 && c.message.Try <= 1 // the message's very first call
@@ -81,11 +81,11 @@ func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (ove
 	}
 	run := e.runOf(fingerprint, now)
 	run.messages++
-	return run.messages >= maxFailuresInRow && now.Sub(run.began) >= restartIfFailingFor
+	return run.messages >= suspiciousFailuresInRow && now.Sub(run.began) >= restartIfFailingFor
 }
 
-// endRun forgets the failures in a row, when a success or an outage shows that the process was not their cause.
-func (e *restartEvidence) endRun() {
+// forgetFailures forgets the failures in a row, when a success or an outage shows that the process was not their cause.
+func (e *restartEvidence) forgetFailures() {
 	e.answers.failedInRow = nil
 	e.brokenPool = false
 	e.runs = nil

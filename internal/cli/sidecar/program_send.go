@@ -57,7 +57,7 @@ func (s *programSender) begin(line *programInput) {
 		defer release()
 		// The next message need not wait for the confirm: the producer calls release once it cannot be overtaken.
 		ctx := handlercall.WithOnSending(context.Background(), release)
-		timeout := cmp.Or(durationOf(line.Timeout), defaultSendTimeout)
+		timeout := cmp.Or(clampedDuration(line.Timeout), defaultSendTimeout)
 		err := s.sendAfter(ctx, previous, out, timeout)
 		s.report(line.Send, out, err)
 		if previous != nil {
@@ -79,10 +79,11 @@ func (s *programSender) beginReply(line *programInput, reply func(*programInput)
 }
 
 func (s *programSender) checkLocked(line *programInput, out *workerPublication) error {
+	hasOneDestination := (out.Exchange == "") != (out.Queue == "")
 	switch {
 	case line.parseErr != nil:
 		return fmt.Errorf("the message cannot be read: %w", line.parseErr)
-	case (out.Exchange == "") == (out.Queue == ""):
+	case !hasOneDestination:
 		return errors.New("give either an exchange or a queue")
 	case line.Timeout < 0:
 		return errors.New("the timeout must be positive")

@@ -109,12 +109,13 @@ func (w *Workers) Start() (stop func()) {
 func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 	c := &call{ctx: ctx, arrived: time.Now(), message: m, result: make(chan callResult, 1)}
 	for ctx.Err() == nil {
-		down, err := w.state()
+		down, outageErr := w.state()
 		var outageWaitOver <-chan time.Time
-		if err != nil {
+		if outageErr != nil {
 			left := w.remainingOutageWait(c)
 			if left <= 0 {
-				return nil, holdfast.Await(hold.outcome(err, noWait), w.probe)
+				// The message goes back without spending an attempt, and the consumer pauses until w.probe passes.
+				return nil, holdfast.Await(hold.outcome(outageErr, noWait), w.probe)
 			}
 			down = nil // it is closed, and would end the wait at once
 			outageWaitOver = time.After(left)
@@ -157,14 +158,16 @@ func (w *Workers) queueFor(c *call) chan<- *call {
 // start too slowly, the consumer also pauses.
 func (w *Workers) waitEndedError(ctx context.Context, c *call) error {
 	held := hold.outcome(errWorkerWaitEnded, noWait)
-	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeReady(ctx) != nil {
-		return holdfast.Await(held, w.probeReady) // the next message would wait in vain, too
+	timedOutUnread := !c.repeated && errors.Is(cancelReason(ctx), errTimeout) // repeated: a worker has read it
+	if timedOutUnread && w.checkSomeWorkerReady(ctx) != nil {
+		return holdfast.Await(held, w.checkSomeWorkerReady) // the next message would wait in vain, too
 	}
 	return held
 }
 
-// probeReady fails while no worker is ready.
-func (w *Workers) probeReady(context.Context) error {
+// checkSomeWorkerReady fails while no worker is ready. Unlike probe, it also fails while the workers are still
+// starting.
+func (w *Workers) checkSomeWorkerReady(context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ready == 0 {
@@ -180,7 +183,8 @@ func (w *Workers) remainingOutageWait(c *call) time.Duration {
 	if !c.repeated || w.cfg.Batch == 0 {
 		return 0
 	}
-	return w.outageWait - time.Since(cmp.Or(w.AwaySince(), time.Now()))
+	outageBegan := cmp.Or(w.AwaySince(), time.Now()) // AwaySince is zero if the outage has just ended
+	return w.outageWait - time.Since(outageBegan)
 }
 
 // state returns a channel that is closed when an outage begins. During an outage, err says why no worker can start.
@@ -205,9 +209,9 @@ func (w *Workers) probe(context.Context) error {
 	return err
 }
 
-// updateReady adds change to the number of ready workers, and begins or ends the outage. err says why a worker could
-// not start, or is nil.
-func (w *Workers) updateReady(change int, err error) {
+// updateReadiness adds change to the number of ready workers, and begins or ends the outage. err says why a worker
+// could not start, or is nil.
+func (w *Workers) updateReadiness(change int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ready += change

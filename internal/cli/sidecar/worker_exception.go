@@ -36,14 +36,14 @@ func (e *workerException) text() string {
 	return b.String()
 }
 
-// cancelledText returns the stack trace for a call that was cancelled. stack shows where the handler was at that
-// moment, and may be nil. If the handler then raised an error of its own, the trace has that error, with the timeout as
-// its cause.
-func (resp *workerResponse) cancelledText(stack *workerException) string {
+// cancelledText returns the stack trace for a call that was cancelled. stackAtCancel shows where the handler was at
+// that moment, and may be nil. If the handler then raised an error of its own, the trace has that error, with the
+// timeout as its cause.
+func (resp *workerResponse) cancelledText(stackAtCancel *workerException) string {
 	if resp.OwnError && resp.Exception != nil {
-		return resp.Exception.causedBy(stack.asTimeout()).text()
+		return resp.Exception.withRootCause(stackAtCancel.asTimeout()).text()
 	}
-	if timeout := cmp.Or(stack.asTimeout(), resp.Exception.asTimeout()); timeout != nil {
+	if timeout := cmp.Or(stackAtCancel.asTimeout(), resp.Exception.asTimeout()); timeout != nil {
 		return timeout.text()
 	}
 	return ""
@@ -57,18 +57,18 @@ func (e *workerException) asTimeout() *workerException {
 	return &workerException{Type: "TimeoutError", Message: "the handler took too long", Frames: e.Frames}
 }
 
-// causedBy returns a copy of e whose chain of causes ends with timeout. If a cancellation is among the causes, timeout
-// replaces it. A nil timeout changes nothing.
-func (e *workerException) causedBy(timeout *workerException) *workerException {
+// withRootCause returns a copy of e whose chain of causes ends with timeout. If a cancellation is among the causes,
+// timeout replaces it. A nil timeout changes nothing.
+func (e *workerException) withRootCause(timeout *workerException) *workerException {
 	chain := *e
-	inner := &chain.Context // the field that leads to the next error of the chain
+	nextInChain := &chain.Context
 	if e.Cause != nil {
-		inner = &chain.Cause
+		nextInChain = &chain.Cause
 	}
-	if *inner == nil || (*inner).isCancellation() {
-		*inner = cmp.Or(timeout, *inner)
+	if *nextInChain == nil || (*nextInChain).isCancellation() {
+		*nextInChain = cmp.Or(timeout, *nextInChain)
 	} else {
-		*inner = (*inner).causedBy(timeout)
+		*nextInChain = (*nextInChain).withRootCause(timeout)
 	}
 	return &chain
 }

@@ -21,11 +21,11 @@ func TestWorker_verdict_may_follow_output_without_a_line_break(t *testing.T) {
 
 func TestWorker_raw_output_is_unchanged_and_still_explains_a_crash(t *testing.T) {
 	t.Parallel()
-	var raw strings.Builder
-	c := newWorkerFixtureWith(t, `ready; next; printf '%040000d\n{"level":"error"}\n' 0 >&2; exit 3`, func(w *Workers) { w.cfg.RawOutput = &raw })
+	var rawOutput strings.Builder
+	c := newWorkerFixtureWith(t, `ready; next; printf '%040000d\n{"level":"error"}\n' 0 >&2; exit 3`, func(w *Workers) { w.cfg.RawOutput = &rawOutput })
 	c.wants("x", "retry", `{"level":"error"}`)
 	c.stop()
-	if !strings.HasPrefix(raw.String(), strings.Repeat("0", 40000)+"\n{\"level\":\"error\"}\n") || strings.Contains(c.read("log"), "stderr=") {
-		t.Errorf("the raw output has %d bytes", raw.Len())
+	if !strings.HasPrefix(rawOutput.String(), strings.Repeat("0", 40000)+"\n{\"level\":\"error\"}\n") || strings.Contains(c.read("log"), "stderr=") {
+		t.Errorf("the raw output has %d bytes", rawOutput.Len())
 	}
 }

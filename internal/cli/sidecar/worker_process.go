@@ -22,8 +22,8 @@ const (
 	// so the limit is below that.
 	outputWait = 500 * time.Millisecond
 
-	// maxLogged is how much of a worker's output goes into one line of the log.
-	maxLogged = 16 << 10
+	// maxLoggedBytes is how much of a worker's output goes into one line of the log.
+	maxLoggedBytes = 16 << 10
 )
 
 // The reasons for which a worker is killed, besides a timeout and a stop.
@@ -39,9 +39,9 @@ var (
 type process struct {
 	reportedOutage atomic.Bool // it has said that a dependency is down, and is replaced in order to reconnect
 
-	log  *slog.Logger
-	raw  io.Writer               // if set, the worker's output goes here and not to log
-	kill context.CancelCauseFunc // kills the worker's whole process group, and records why
+	log       *slog.Logger
+	rawOutput io.Writer               // if set, the worker's output goes here and not to log
+	kill      context.CancelCauseFunc // kills the worker's whole process group, and records why
 
 	// stdin is the write end of the worker's stdin. We keep the read end open too, because the bytes that are left in
 	// the pipe after the worker's death show whether it has read a message.
@@ -62,35 +62,35 @@ type process struct {
 
 // startProcess starts a worker. The caller must stop it.
 func startProcess(cfg WorkerConfig, env []string) (*process, error) {
-	var theirs, ours [3]*os.File // the worker's and our ends of the pipes for stdin, stdout and stderr
+	var workerEnds, sidecarEnds [3]*os.File // of the pipes for stdin, stdout and stderr, in that order
 	var err error
-	for i := 0; i < len(ours) && err == nil; i++ {
-		ours[i], theirs[i], err = os.Pipe()
+	for i := 0; i < len(sidecarEnds) && err == nil; i++ {
+		sidecarEnds[i], workerEnds[i], err = os.Pipe()
 	}
-	ours[0], theirs[0] = theirs[0], ours[0] // stdin flows the other way
-	defer closeAll(theirs[1:]...)           // theirs[0] stays open as stdinReadEnd
+	sidecarEnds[0], workerEnds[0] = workerEnds[0], sidecarEnds[0] // stdin flows the other way
+	defer closeAll(workerEnds[1:]...)                             // workerEnds[0] stays open as stdinReadEnd
 
 	alive, kill := context.WithCancelCause(context.Background())
 	cmd := exec.CommandContext(alive, "sh", "-c", cfg.Command)
 	cmd.Env = env
-	cmd.Stdin = theirs[0]
-	cmd.Stdout = theirs[1]
-	cmd.Stderr = theirs[2]
-	killGroup(cmd)
+	cmd.Stdin = workerEnds[0]
+	cmd.Stdout = workerEnds[1]
+	cmd.Stderr = workerEnds[2]
+	killGroupOnCancel(cmd)
 	if err == nil { // all pipes were made
 		err = cmd.Start()
 	}
 	if err != nil {
 		kill(err)
-		closeAll(append(ours[:], theirs[0])...)
+		closeAll(append(sidecarEnds[:], workerEnds[0])...)
 		return nil, err
 	}
 	p := &process{
-		log: cfg.Logger.With("pid", cmd.Process.Pid), raw: cfg.RawOutput, kill: kill,
-		stdin: ours[0], stdinReadEnd: theirs[0], lines: fastPipe(ours[0]),
+		log: cfg.Logger.With("pid", cmd.Process.Pid), rawOutput: cfg.RawOutput, kill: kill,
+		stdin: sidecarEnds[0], stdinReadEnd: workerEnds[0], lines: fastPipe(sidecarEnds[0]),
 		ready: make(chan struct{}), exited: make(chan struct{}), pending: map[string]*call{},
 	}
-	go p.watch(alive, cmd, ours[1], ours[2])
+	go p.watch(alive, cmd, sidecarEnds[1], sidecarEnds[2])
 	return p, nil
 }
 
@@ -112,9 +112,9 @@ func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os
 	killReason := context.Cause(alive)
 	p.kill(nil)       // releases the context
 	closeAll(p.stdin) // unblocks a write to the full pipe
-	giveUp := time.AfterFunc(outputWait, func() { closeAll(stdout, stderr) })
+	readDeadline := time.AfterFunc(outputWait, func() { closeAll(stdout, stderr) })
 	readers.Wait()
-	giveUp.Stop()
+	readDeadline.Stop()
 	closeAll(stdout, stderr)
 
 	// A worker that could not be killed has no ProcessState yet, but it has a killReason.
@@ -156,7 +156,8 @@ func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 
 // awaitReady returns nil once the worker is ready for messages.
 func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
-	defer time.AfterFunc(within, func() { p.kill(errNotReady) }).Stop()
+	killTimer := time.AfterFunc(within, func() { p.kill(errNotReady) })
+	defer killTimer.Stop()
 	select {
 	case <-p.ready:
 		return nil
@@ -170,7 +171,8 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 // stop asks the worker to exit, and waits until it has.
 func (p *process) stop() {
 	closeAll(p.stdin)
-	defer time.AfterFunc(exitWait, func() { p.kill(errDidNotExit) }).Stop()
+	killTimer := time.AfterFunc(exitWait, func() { p.kill(errDidNotExit) })
+	defer killTimer.Stop()
 	<-p.exited
 	closeAll(p.stdinReadEnd)
 }

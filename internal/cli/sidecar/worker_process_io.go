@@ -21,13 +21,13 @@ import (
 // whether the worker has read any part of the line.
 func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, wasRead bool) {
 	line := joinLine(p.registerCalls(calls), batch)
-	reason := errTimeout
-	if lower := handlercall.BatchTimeout(calls[0].ctx, timeout); batch && lower < timeout {
+	killReason := errTimeout
+	if loweredTimeout := handlercall.BatchTimeout(calls[0].ctx, timeout); batch && loweredTimeout < timeout {
 		// The broker's own timeout leaves less time for a batch.
-		timeout = lower
-		reason = errLoweredTimeout
+		timeout = loweredTimeout
+		killReason = errLoweredTimeout
 	}
-	killTimer := time.AfterFunc(timeout, func() { p.kill(reason) })
+	killTimer := time.AfterFunc(timeout, func() { p.kill(killReason) })
 	written, _ := p.lines.Write(line) // fails only if it is dead
 	select {
 	case <-p.answered:
@@ -72,16 +72,19 @@ func (p *process) readStdout(r io.Reader) {
 	lines := newLineScanner(r, maxLine)
 	ready := false
 	for lines.Scan() {
-		output, resp := splitResponse(lines.Bytes())
+		outputBefore, resp := splitResponse(lines.Bytes())
 		if resp.Ready && !ready {
 			ready = true
 			close(p.ready)
-		} else if isVerdict := p.deliver(&resp); !isVerdict {
-			p.logOutput("stdout", lines.Bytes())
-			continue
+		} else {
+			delivered := p.deliver(&resp)
+			if !delivered { // the whole line is ordinary output
+				p.logOutput("stdout", lines.Bytes())
+				continue
+			}
 		}
-		if len(output) > 0 {
-			p.logOutput("stdout", output)
+		if len(outputBefore) > 0 {
+			p.logOutput("stdout", outputBefore)
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
@@ -114,14 +117,14 @@ func (p *process) deliver(resp *workerResponse) bool {
 }
 
 func (p *process) readStderr(r io.Reader) {
-	lines := bufio.NewReaderSize(r, maxLogged)
+	lines := bufio.NewReaderSize(r, maxLoggedBytes)
 	for {
-		line, continues, err := lines.ReadLine()
+		line, isPartial, err := lines.ReadLine()
 		switch {
 		case err != nil:
 			return
-		case continues && p.raw != nil: // a part of a long line, to which logOutput would add a line break
-			_, _ = p.raw.Write(line) // a log that fails must not stop the work
+		case isPartial && p.rawOutput != nil: // a part of a long line, to which logOutput would add a line break
+			_, _ = p.rawOutput.Write(line) // a log that fails must not stop the work
 			p.keepOutput(string(line))
 		default:
 			p.logOutput("stderr", line)
@@ -131,11 +134,11 @@ func (p *process) readStderr(r io.Reader) {
 
 // logOutput logs a line that is not a verdict, and keeps it for the error if the worker dies.
 func (p *process) logOutput(stream string, line []byte) {
-	text := broker.CutText(string(line), maxLogged)
-	if p.raw == nil {
+	text := broker.CutText(string(line), maxLoggedBytes)
+	if p.rawOutput == nil {
 		p.log.Info("holdfast: worker", stream, textfmt.WithoutCredentials(text))
 	} else {
-		_, _ = fmt.Fprintf(p.raw, "%s\n", line)
+		_, _ = fmt.Fprintf(p.rawOutput, "%s\n", line)
 	}
 	p.keepOutput(text + "\n")
 }

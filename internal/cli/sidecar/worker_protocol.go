@@ -94,9 +94,9 @@ func cutPlainDone(line []byte) (id []byte, ok bool) {
 		return nil, false
 	}
 	id, line, _ = bytes.Cut(line, []byte(`"`))
-	// Our ids have only digits and capitals. This range has no backslash, so the id needs no unescaping.
-	plain := !slices.ContainsFunc(id, func(b byte) bool { return b < '0' || b > 'Z' })
-	if !plain {
+	// Our ids have only digits and capitals. The range from '0' to 'Z' has both, and no backslash.
+	needsNoUnescaping := !slices.ContainsFunc(id, func(b byte) bool { return b < '0' || b > 'Z' })
+	if !needsNoUnescaping {
 		return id, false
 	}
 	saysDone := skip(",") && skip(`"verdict":`) && skip(`"done"}`)
@@ -136,7 +136,7 @@ func (resp *workerResponse) calledBusyService() bool {
 // Duration.
 const maxWait = 24 * time.Hour
 
-func durationOf(seconds float64) time.Duration {
+func clampedDuration(seconds float64) time.Duration {
 	return time.Duration(min(max(seconds, 0), maxWait.Seconds()) * float64(time.Second))
 }
 
@@ -169,7 +169,7 @@ func (resp *workerResponse) result(m *holdfast.Message, sendsReplies bool) (*hol
 		failure := holdfast.InGroup(resp.failure(busy), resp.Group)
 		return nil, busy.outcome(withStatusHint(failure, resp.HTTP.Status), wait)
 	case v != done:
-		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), durationOf(resp.After))
+		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), clampedDuration(resp.After))
 	case !sendsReplies || m.ReplyTo == "":
 		return nil, nil
 	case len(resp.Reply) > maxReply:

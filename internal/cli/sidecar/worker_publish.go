@@ -90,12 +90,12 @@ func (p *Publisher) Close() {
 
 // publish sends the messages attached to the verdict for received, in order. It returns nil if the broker has confirmed
 // them all, and otherwise the handler's error, which makes received run again.
-func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all []workerPublication) error {
-	if p == nil || len(all) == 0 {
+func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, publications []workerPublication) error {
+	if p == nil || len(publications) == 0 {
 		return nil
 	}
 	onKafka := dlqformat.IsKafkaRecord(received.Headers)
-	if !onKafka && slices.ContainsFunc(all, func(out workerPublication) bool { return out.BinaryKey }) {
+	if !onKafka && slices.ContainsFunc(publications, func(out workerPublication) bool { return out.BinaryKey }) {
 		return retry.outcome(typedError{errBinaryKey, "publish"}, noWait)
 	}
 	// Some brokers can drop a publication that a retry repeats, if it has the same deduplication id. The producer
@@ -103,8 +103,8 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	memo := new(handlercall.Memo)
 	memo.Begin(received)
 	ctx = handlercall.WithMemo(ctx, memo)
-	source := sourceDigest(received)
-	for i, out := range all {
+	source := receivedDigest(received) // the input from which the publications' ids are derived
+	for i, out := range publications {
 		out.MessageID = cmp.Or(out.MessageID, out.derivedID(source, i))
 		sendCtx, cancel := context.WithTimeout(ctx, publishTimeout)
 		err := p.send(sendCtx, out)
@@ -157,8 +157,11 @@ func (p *Publisher) producerFor(out workerPublication) (producer *holdfast.Produ
 		Exchange: out.Exchange, Queue: out.Queue, Declare: out.Declare, Declaration: declared,
 		Timeout: maxWait, // the context of each message sets the real limit
 	})
-	if err != nil || len(p.producers) >= maxProducers {
+	if err != nil {
 		return producer, false, err
+	}
+	if len(p.producers) >= maxProducers {
+		return producer, false, nil
 	}
 	p.producers[key] = producer
 	return producer, true, nil
@@ -181,9 +184,9 @@ func (out workerPublication) message(trace map[string]string) *holdfast.Message 
 	}
 }
 
-// sourceDigest identifies a received message for derivedID, and is empty if the message has no id. It includes the
+// receivedDigest identifies a received message for derivedID, and is empty if the message has no id. It includes the
 // body, because some producers give many messages the same id.
-func sourceDigest(m *holdfast.Message) string {
+func receivedDigest(m *holdfast.Message) string {
 	id := inbox.Of(m).Message
 	if id == "" {
 		return ""

@@ -72,7 +72,7 @@ func TestPublisher_goes_on_after_an_optional_event_without_a_subscriber(t *testi
 
 func TestPublication_shares_its_id_only_with_its_repeat(t *testing.T) {
 	id := func(received, body string, position int) string {
-		return workerPublication{}.derivedID(sourceDigest(&holdfast.Message{ID: received, Body: []byte(body)}), position)
+		return workerPublication{}.derivedID(receivedDigest(&holdfast.Message{ID: received, Body: []byte(body)}), position)
 	}
 	first := id("1", "a", 0)
 	if first != id("1", "a", 0) || first == id("2", "a", 0) || first == id("1", "b", 0) || first == id("1", "a", 1) || id("", "a", 0) != "" {

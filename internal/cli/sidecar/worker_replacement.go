@@ -1,9 +1,9 @@
 package sidecar
 
 // One failure can break a worker for all later messages, as when it leaves a transaction open. From outside, that looks
-// like a run of bad messages, and only trying a new process tells them apart. So mustReplace replaces a worker that
-// keeps failing. If the messages are at fault, replacements only slow the queue down, so a replacementBudget limits the
-// time that they take.
+// like a run of bad messages, and only trying a new process tells them apart. So a worker that keeps failing is
+// replaced. If the messages are at fault, replacements only slow the queue down, so a replacementBudget limits the time
+// that they take. Start with beginReplacementIfDue.
 
 import (
 	"hash/maphash"
@@ -14,24 +14,24 @@ import (
 )
 
 const (
-	// maxFailuresInRow is how many different messages must fail in a row before a worker may be broken.
-	maxFailuresInRow = 3
+	// suspiciousFailuresInRow is how many different messages must fail in a row before a worker may be broken.
+	suspiciousFailuresInRow = 3
 
 	// Messages that failed together come back together. One of them could break the worker each time, until all have
 	// used up their attempts. So from its attempt number lateAttempt on, a message gets a new worker if the current
 	// worker has just failed on another message.
 	lateAttempt = 3
 
-	// Useless replacements may at first take replacementBurst in all, and after that 1/replacementShare of the time.
+	// Useless replacements may at first take replacementBurst in all, and after that 1/debtFactor of the time.
 	replacementBurst = 2 * time.Second
-	replacementShare = 20
+	debtFactor       = 20
 
 	// A slow start counts only as maxChargedStart, so that even such a worker can be replaced once a minute.
 	maxChargedStart = 3 * time.Second
 
-	// If a replacement succeeds with a message that has failed before, replacing evidently helps. For curedLasts after
-	// that, late attempts get a new worker even if the budget is used up.
-	curedLasts = 10 * time.Minute
+	// If a replacement succeeds with a message that has failed before, replacing evidently helps. For provenHelpLasts
+	// after that, late attempts get a new worker even if the budget is used up.
+	provenHelpLasts = 10 * time.Minute
 )
 
 var identitySeed = maphash.MakeSeed()
@@ -44,12 +44,12 @@ func (c *call) identity() uint64 {
 
 // processAnswers summarizes the verdicts of one worker, or those of a [Program] for one of its queues.
 type processAnswers struct {
-	count              int
-	firstSucceeded     bool     // its first verdict was done
-	curedRetry         bool     // it has succeeded on a message that had failed before
-	lastFailed         bool     // its last verdict was not done
-	failedBeyondPoison bool     // since its last success, it has given a verdict other than park and malformed
-	failedInRow        []uint64 // identities of the messages that got retry since its last success, up to maxFailuresInRow
+	count               int
+	firstSucceeded      bool     // its first verdict was done
+	succeededOnRetry    bool     // it has succeeded on a message that had failed before
+	lastFailed          bool     // its last verdict was not done
+	hasNonPoisonFailure bool     // since its last success, it has given a verdict other than park and malformed
+	failedInRow         []uint64 // identities of the messages that got retry since its last success, up to suspiciousFailuresInRow
 }
 
 func (a *processAnswers) add(c *call, resp *workerResponse) {
@@ -57,20 +57,24 @@ func (a *processAnswers) add(c *call, resp *workerResponse) {
 	a.count++
 	a.lastFailed = v != done
 	isPoison := v == park || v == malformed
-	a.failedBeyondPoison = a.lastFailed && (a.failedBeyondPoison || !isPoison)
+	if v == done {
+		a.hasNonPoisonFailure = false
+	} else if !isPoison {
+		a.hasNonPoisonFailure = true
+	}
 	switch {
 	case v == done:
 		a.firstSucceeded = a.firstSucceeded || a.count == 1
-		a.curedRetry = a.curedRetry || c.message.Attempt > 1 || c.message.Try > 1
+		a.succeededOnRetry = a.succeededOnRetry || c.message.Attempt > 1 || c.message.Try > 1
 		a.failedInRow = nil
-	case v == retry && len(a.failedInRow) < maxFailuresInRow && !slices.Contains(a.failedInRow, c.identity()):
+	case v == retry && len(a.failedInRow) < suspiciousFailuresInRow && !slices.Contains(a.failedInRow, c.identity()):
 		a.failedInRow = append(a.failedInRow, c.identity())
 	}
 }
 
 // mayBeBrokenFor reports whether the process has failed often enough that c should not be given to it.
 func (a *processAnswers) mayBeBrokenFor(c *call) bool {
-	if len(a.failedInRow) == maxFailuresInRow {
+	if len(a.failedInRow) == suspiciousFailuresInRow {
 		return true
 	}
 	othersFailed := slices.ContainsFunc(a.failedInRow, func(id uint64) bool { return id != c.identity() })
@@ -85,17 +89,17 @@ func (a *processAnswers) mayBeBrokenFor(c *call) bool {
 // poison is kept, because a new start after each poison message would delay the good messages behind it.
 func (a *processAnswers) maySpoilProbe(c *call) bool {
 	probe, isProbe := handlercall.BrakeProbeOf(c.ctx)
-	return isProbe && (a.failedBeyondPoison || !probe.IgnoresPoison)
+	return isProbe && (a.hasNonPoisonFailure || !probe.IgnoresPoison)
 }
 
 // replacementBudget keeps a run of bad messages from costing a process start each. A replacement that has not helped is
-// charged replacementShare times the duration of its start. That debt runs down with the clock, and no replacement is
+// charged debtFactor times the duration of its start. That debt runs down with the clock, and no replacement is
 // allowed while it is too large.
 type replacementBudget struct {
-	replacedAt time.Time     // when the current replacement began; zero once the new worker is ready
-	lastCost   time.Duration // how long the last replacement took; zero once chargeAndAllow has dealt with it
-	curedAt    time.Time     // see curedLasts
-	paidUntil  time.Time     // when the debt will have run down
+	replacedAt   time.Time     // when the current replacement began; zero once the new worker is ready
+	lastCost     time.Duration // how long the last replacement took; zero once chargeAndAllow has dealt with it
+	helpProvenAt time.Time     // see provenHelpLasts
+	paidUntil    time.Time     // when the debt will have run down
 }
 
 func (b *replacementBudget) workerIsReady(now time.Time) {
@@ -111,15 +115,17 @@ func (b *replacementBudget) chargeAndAllow(lastHelped bool, now time.Time) bool 
 		b.paidUntil = now
 	}
 	if !lastHelped {
-		b.paidUntil = b.paidUntil.Add(replacementShare * min(b.lastCost, maxChargedStart))
+		b.paidUntil = b.paidUntil.Add(debtFactor * min(b.lastCost, maxChargedStart))
 	}
 	b.lastCost = 0
-	return b.paidUntil.Sub(now) <= replacementShare*replacementBurst
+	const maxDebt = debtFactor * replacementBurst
+	debt := b.paidUntil.Sub(now)
+	return debt <= maxDebt
 }
 
-// mustReplace reports whether p must be replaced before these calls run. If so, it records that the replacement has
-// begun.
-func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
+// beginReplacementIfDue reports whether p must be replaced before these calls run. If so, it records in the budget that
+// the replacement has begun, and the caller must stop p.
+func (slot *workerSlot) beginReplacementIfDue(p *process, calls []*call) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	answers := &p.answers
@@ -129,15 +135,15 @@ func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 	now := time.Now()
 	spoilsProbe := slices.ContainsFunc(calls, answers.maySpoilProbe)
 	isReplacement := slot.budget.lastCost > 0 // p has replaced a failing worker, and was not charged yet
-	if answers.curedRetry && isReplacement {
-		slot.budget.curedAt = now
+	if answers.succeededOnRetry && isReplacement {
+		slot.budget.helpProvenAt = now
 	}
 	hasLateAttempt := slices.ContainsFunc(calls, func(c *call) bool { return c.message.Attempt >= lateAttempt })
 	replace := spoilsProbe // a probe needs no budget
 	if !spoilsProbe && slices.ContainsFunc(calls, answers.mayBeBrokenFor) {
-		lastHelped := answers.firstSucceeded || answers.curedRetry
+		lastHelped := answers.firstSucceeded || answers.succeededOnRetry
 		affordable := slot.budget.chargeAndAllow(lastHelped, now)
-		needsNoBudget := hasLateAttempt && now.Sub(slot.budget.curedAt) < curedLasts
+		needsNoBudget := hasLateAttempt && now.Sub(slot.budget.helpProvenAt) < provenHelpLasts
 		replace = affordable || needsNoBudget
 	}
 	if replace {

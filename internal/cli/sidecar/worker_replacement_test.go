@@ -83,7 +83,7 @@ func TestReplacements_that_have_cured_a_message_need_no_budget_before_a_late_att
 			p.answers.add(&call{message: &holdfast.Message{ID: "a", Attempt: 2}}, &workerResponse{Verdict: "done"})
 		}
 		p.answers.add(&call{message: &holdfast.Message{ID: "bad"}}, &workerResponse{Verdict: "retry"})
-		if slot.mustReplace(p, []*call{{ctx: t.Context(), message: &holdfast.Message{ID: "b", Attempt: 5}}}) != cured {
+		if slot.beginReplacementIfDue(p, []*call{{ctx: t.Context(), message: &holdfast.Message{ID: "b", Attempt: 5}}}) != cured {
 			t.Errorf("cured %v", cured)
 		}
 	}

@@ -53,9 +53,9 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
 	}
 	if dlqformat.IsKafkaRecord(m.Headers) {
-		if at := dlqformat.KafkaPosition(m.Headers); at.Topic != "" {
-			req.Partition = &at.Partition
-			req.Offset = &at.Offset
+		if position := dlqformat.KafkaPosition(m.Headers); position.Topic != "" {
+			req.Partition = &position.Partition
+			req.Offset = &position.Offset
 		}
 	}
 	for _, h := range headersOf(m, anyText) {

@@ -44,7 +44,7 @@ func (w *Workers) supervise(ctx context.Context) {
 			return
 		}
 		wait = min(max(2*wait, minRestartDelay), maxRestartDelay)
-		w.updateReady(0, err)
+		w.updateReadiness(0, err)
 		w.cfg.Logger.Warn("holdfast: a worker could not start", "error", err, "wait", wait)
 		select {
 		case <-time.After(wait):
@@ -75,14 +75,14 @@ func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 			return nil
 		}
 	}
-	w.updateReady(+1, nil)
-	defer w.updateReady(-1, nil)
+	w.updateReadiness(+1, nil)
+	defer w.updateReadiness(-1, nil)
 	slot.budget.workerIsReady(time.Now())
 	worked := w.serve(ctx, p, slot)
 	switch {
 	case ctx.Err() != nil:
 		return nil
-	case !slot.budget.replacedAt.IsZero(): // set by mustReplace
+	case !slot.budget.replacedAt.IsZero(): // serve has returned because beginReplacementIfDue wants a new worker
 		p.log.Warn("holdfast: a worker's last messages have failed; another takes its place, in case one of them has broken it")
 		return nil
 	case p.reportedOutage.Load():
@@ -117,7 +117,8 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
 			continue
 		}
-		if slot.mustReplace(p, calls) {
+		replacing := slot.beginReplacementIfDue(p, calls)
+		if replacing {
 			for _, c := range calls {
 				c.result <- callResult{} // their handlers queue them again
 			}
@@ -128,7 +129,8 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 		for _, c := range unanswered {
 			toBlame := false
 			if wasRead {
-				toBlame = c.noteUnanswered(sent, len(calls))
+				toBlame = len(calls) == 1 && c.isToBlame(sent) // in a larger batch, any message may be the cause
+				c.repeated = true
 			}
 			slot.settleUnanswered(c, p, toBlame, worked)
 		}
@@ -137,14 +139,6 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			return worked
 		}
 	}
-}
-
-// noteUnanswered records that a worker has read c and given no verdict. It reports whether c is to blame, which a
-// message that shared its batch never is.
-func (c *call) noteUnanswered(sent time.Time, batchSize int) bool {
-	toBlame := batchSize == 1 && c.isToBlame(sent)
-	c.repeated = true
-	return toBlame
 }
 
 // isToBlame reports whether c should fail because its worker has given no verdict. sent is when the worker got c. There

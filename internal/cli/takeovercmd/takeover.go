@@ -59,7 +59,8 @@ func (t *takeover) run(ctx context.Context, b app.Broker) error {
 		return err
 	}
 	t.flushWarnings(plan)
-	if plan.MaxRepeats > 0 && !t.allowRepeats {
+	mayRepeatFinishedMessages := plan.MaxRepeats > 0
+	if mayRepeatFinishedMessages && !t.allowRepeats {
 		return cmdutil.Usagef("nothing was changed: to skip no unacknowledged message, the new consumer must start at sequence %d, and would repeat up to %d finished ones. "+
 			"Let the last release finish its messages first, or give --allow-repeats", plan.Start, plan.MaxRepeats)
 	}
@@ -73,7 +74,7 @@ func (t *takeover) run(ctx context.Context, b app.Broker) error {
 
 // apply asks for confirmation and carries out the plan. If the consumer is of the wanted kind already, it does not ask.
 func (t *takeover) apply(ctx context.Context, plan *optional.Takeover) error {
-	if !plan.Done {
+	if isWantedKind := plan.Done; !isWantedKind {
 		if err := t.Confirm(ctx, "Replace %s with a %s consumer that starts at sequence %d?", t.queue, t.kind(), plan.Start); err != nil {
 			return err
 		}

@@ -171,14 +171,19 @@ func (p *planRecord) settleBatch(t *tx, batch *reservedBatch) (retryErr error) {
 	}
 	changeState(t, arrived, stateAfterKind[p.Kind], p)
 	if retryErr == nil && p.Cursor == batch.after { // otherwise this batch or an earlier one is incomplete
-		p.Cursor = batch.upTo
-		// Progress resets the count of leases that ended in doubt. A batch that only passes over messages in doubt is
-		// no progress.
-		if len(batch.items) > 0 || !p.LeaveDoubtful {
-			p.Doubts = 0
-		}
+		p.advancePast(batch)
 	}
 	return retryErr
+}
+
+// advancePast moves the plan's cursor beyond a batch that is complete.
+func (p *planRecord) advancePast(batch *reservedBatch) {
+	p.Cursor = batch.upTo
+	// Progress resets the count of leases that ended in doubt. A batch that only passes over messages in doubt is
+	// no progress.
+	if len(batch.items) > 0 || !p.LeaveDoubtful {
+		p.Doubts = 0
+	}
 }
 
 // reloadItems returns the items of a batch. It reads them again if some were in doubt, because a report on the earlier

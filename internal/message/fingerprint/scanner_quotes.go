@@ -53,10 +53,10 @@ func (s *scanner) scansInsideQuote(n int) bool {
 // closingQuoteIndex returns the index in text of the closing quote, or -1. text begins after the opening one.
 func (s *scanner) closingQuoteIndex(text string, quote byte) int {
 	for i := 0; i < len(text); i++ {
-		switch {
-		case text[i] == '\\': // skip the escaped character
+		switch text[i] {
+		case '\\': // skip the escaped character
 			i++
-		case text[i] == quote:
+		case quote:
 			isApostrophe := quote == '\'' && s.wordLength(text[i+1:]) > 0 // as in 'it's closed'
 			if !isApostrophe {
 				return i

@@ -75,8 +75,8 @@ var (
 		`^([-!¬−–—>=≠≤≥(\[~^']|<[^>]*$)`, // a leading operator or quote: queue:!a, release:>1.4, tenant='a'
 		`^[\w.*{-]+[,|]\S`,               // a list: queue:a,b
 		`(^|\.)#($|\.)`,                  // AMQP's wildcard: key:order.#
-		`&&`,
-		`^\d+\.\.\d`, // a range
+		`&&`,                             // an AND
+		`^\d+\.\.\d`,                     // a range
 	)
 
 	// mistypedField matches a word that looks like a field, such as Queue:a.

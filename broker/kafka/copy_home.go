@@ -25,6 +25,9 @@ func (id partitionID) String() string { return id.topic + "/" + strconv.Itoa(int
 func parsePartition(text string) partitionID {
 	topic, rest, _ := strings.Cut(text, "/")
 	number, _, _ := strings.Cut(rest, "/")
+	if number == "" { // as for each published record; ParseInt would allocate an error
+		return partitionID{topic, partitionByKey}
+	}
 	index, err := strconv.ParseInt(number, 10, 32)
 	if err != nil {
 		index = partitionByKey

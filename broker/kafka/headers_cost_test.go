@@ -9,6 +9,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+func TestParsePartition_allocates_nothing_without_a_number(t *testing.T) {
+	if n := testing.AllocsPerRun(100, func() { parsePartition("") }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
 func TestReadingARecordAllocatesWithinItsBound(t *testing.T) {
 	const bound = 5 // the key, and two each for the position and the headers
 	raw := &kgo.Record{Topic: "orders", Key: []byte("account-7"), Value: []byte("{}"), Timestamp: time.Unix(1e9, 0)}

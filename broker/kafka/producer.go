@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -72,18 +73,39 @@ func newProducerClient(c *cluster, batchBytes int32, codec kgo.CompressionCodec)
 // send publishes r, and calls done once with its [publishResult]. done must not block or call send. It takes no context,
 // because the client would fail other callers' records along with a cancelled one.
 func (p *producer) send(r *kgo.Record, done func(error)) {
+	p.sendTogether([]outgoingRecord{{r, done}})
+}
+
+// outgoingRecord has the arguments of [producer.send].
+type outgoingRecord struct {
+	record *kgo.Record
+	done   func(error)
+}
+
+// sendTogether is send for one or more records, in order. They share one timeout, which keeps the loop short enough
+// that the client usually has them all before it builds a request.
+func (p *producer) sendTogether(records []outgoingRecord) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.timeout)
-	// The client writes to the record that it gets, so it gets a copy, and r can be sent again.
-	began, attempt := time.Now(), *r
-	p.batched.Produce(ctx, &attempt, func(_ *kgo.Record, err error) {
-		cancel()
-		if err == nil {
-			done(nil)
-			return
+	began := time.Now()
+	var unanswered atomic.Int64
+	unanswered.Store(int64(len(records)))
+	countAnswer := func() {
+		if unanswered.Add(-1) == 0 {
+			cancel()
 		}
-		// afterFailure may block, which the client's callback must not.
-		go func() { done(publishResult(r.Topic, p.afterFailure(r, began, err))) }()
-	})
+	}
+	for _, out := range records {
+		// The client writes to the record that it gets, so it gets a copy, and the original can be sent again.
+		p.batched.Produce(ctx, new(*out.record), func(_ *kgo.Record, err error) {
+			countAnswer()
+			if err == nil {
+				out.done(nil)
+				return
+			}
+			// afterFailure may block, which the client's callback must not.
+			go func() { out.done(publishResult(out.record.Topic, p.afterFailure(out.record, began, err))) }()
+		})
+	}
 }
 
 // sendAndWait sends r, and returns its outcome. If ctx ends first, the outcome is unknown.
@@ -91,23 +113,21 @@ func (p *producer) sendAndWait(ctx context.Context, r *kgo.Record) error {
 	return p.beginSend(ctx, r)()
 }
 
-func (p *producer) sendAsync(r *kgo.Record) <-chan error {
-	outcome := make(chan error, 1)
-	p.send(r, func(err error) { outcome <- err })
-	return outcome
-}
-
 // beginSend sends r at once, so that records keep the order of the calls. await returns the outcome as sendAndWait
 // does. Call it once.
 func (p *producer) beginSend(ctx context.Context, r *kgo.Record) (await func() error) {
-	outcome := p.sendAsync(r)
-	return func() error {
-		select {
-		case err := <-outcome:
-			return err
-		case <-ctx.Done():
-			return publishResult(r.Topic, ctx.Err())
-		}
+	outcome := make(chan error, 1)
+	p.send(r, func(err error) { outcome <- err })
+	return func() error { return awaitOutcome(ctx, r, outcome) }
+}
+
+// awaitOutcome returns the outcome of r, which is unknown if ctx ends first.
+func awaitOutcome(ctx context.Context, r *kgo.Record, outcome <-chan error) error {
+	select {
+	case err := <-outcome:
+		return err
+	case <-ctx.Done():
+		return publishResult(r.Topic, ctx.Err())
 	}
 }
 

@@ -36,10 +36,15 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	return send.AndWait(target, m)
 }
 
-// PublishMany implements [broker.Serial].
+// maxCollected is how many records PublishMany collects before it sends them, even if nobody waits for an outcome yet.
+const maxCollected = 1024
+
+// PublishMany implements [broker.Serial]. So that records share a request, it collects them until the caller waits for
+// an outcome, but for at most 10 ms.
 func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func()) {
 	// The builder resolves and caches targets. An application needs no right to describe a target's group.
 	copies := copyBuilder{broker: b, groupIsOptional: true}
+	batch := newBatcher(b.producer.sendTogether)
 	return func(target broker.Target, m *broker.Message) (func() error, error) {
 		to, err := copies.resolve(ctx, target)
 		if err != nil {
@@ -54,8 +59,14 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 		if err != nil {
 			return nil, err
 		}
-		return b.producer.beginSend(ctx, to.addressAt(r, parsePartition(r.home))), nil
-	}, func() {}
+		out := to.addressAt(r, parsePartition(r.home))
+		outcome := make(chan error, 1)
+		batch.add(out, maxCollected, func(err error) { outcome <- err })
+		return func() error {
+			batch.flush()
+			return awaitOutcome(ctx, out, outcome)
+		}, nil
+	}, batch.flush
 }
 
 // headerRoutingKey has the routing key of a message whose ordering key is the record's key.

@@ -68,7 +68,7 @@ type session struct {
 	watcher *topicWatcher // notices changes of the topics, and deletes finished copies
 	holds   *holdReader   // looks ahead for held copies that an operator has removed
 	notices *notifier
-	copies  *copyBatcher // lets copies share a produce request
+	copies  *batcher // lets copies share a produce request
 
 	forwarder *forwarder // moves due copies to the members that should run them
 
@@ -116,7 +116,7 @@ func (s signal) raise() {
 func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *session {
 	s := &session{
 		Receipts: lease.NewReceipts(), broker: b, sub: sub, topology: topology, notices: &notifier{listener: sub.Notify},
-		finished: make(chan struct{}), fetchNow: make(signal, 1), copies: newCopyBatcher(b.producer.send), keys: map[string]*delivery{},
+		finished: make(chan struct{}), fetchNow: make(signal, 1), copies: newBatcher(b.producer.sendTogether), keys: map[string]*delivery{},
 	}
 	s.member = &groupMember{session: s}
 	s.commits = newCommitter(s)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -23,7 +24,7 @@ import (
 
 // meter counts what a driver sends and reads.
 type meter struct {
-	commits, fetches, fetchedBytes atomic.Int64
+	commits, produces, fetches, fetchedBytes atomic.Int64
 }
 
 func (m *meter) install(conf *kafka.Config) {
@@ -47,6 +48,8 @@ func (c *meteredConn) Write(request []byte) (int, error) {
 	switch kmsg.Key(binary.BigEndian.Uint16(request[4:])) {
 	case kmsg.OffsetCommit:
 		c.meter.commits.Add(1)
+	case kmsg.Produce:
+		c.meter.produces.Add(1)
 	case kmsg.Fetch:
 		c.meter.fetches.Add(1)
 		c.fetching.Store(true)
@@ -98,6 +101,46 @@ func (s *scene) countedCrash() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.events, func(e holdfast.Event) bool { return e.Crashes > 0 })
+}
+
+// slowHeader lets the client's goroutines run while a message is encoded, as a second core would.
+type slowHeader struct{}
+
+func (slowHeader) MarshalJSON() ([]byte, error) {
+	<-time.After(time.Millisecond)
+	return []byte("1"), nil
+}
+
+func TestPublishBatch_to_a_queue_takes_one_request(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		var m meter
+		b := s.cluster.open(s, m.install)
+		must(s, s.session(b, 1).Close(s.Context())) // now the queue is Holdfast's
+		p, err := holdfast.NewProducer(b, holdfast.ProducerConfig{Queue: s.queue})
+		must(s, err)
+		defer p.Close()
+		batch := slices.Repeat([]*holdfast.Message{{OrderingKey: "customer", Headers: map[string]any{"slow": slowHeader{}}}}, 4)
+		countRequests := func() int64 {
+			m.produces.Store(0)
+			must(s, errors.Join(p.PublishBatch(s.Context(), "", batch)...))
+			return m.produces.Load()
+		}
+		countRequests() // the first records wait for the topic's metadata, and so share a request anyway
+		// The scheduler can split any one batch.
+		s.eventually("a batch takes one request", func() bool { return countRequests() == 1 })
+	})
+}
+
+func TestPublishMany_sends_a_record_whose_outcome_nobody_waits_for(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		var m meter
+		send, end := s.cluster.open(s, m.install).PublishMany(s.Context())
+		defer end()
+		outcome, err := send(broker.Target{Exchange: s.topic}, &broker.Message{Body: []byte("{}")})
+		must(s, err)
+		s.eventually("the record is sent", func() bool { return m.produces.Load() > 0 })
+		must(s, outcome())
+	})
 }
 
 func TestSteadyTraffic_takes_at_most_15_commits_for_200_records(t *testing.T) {

@@ -197,8 +197,8 @@ var kafkaMutations = []mutation{
 		name: "kafka-publish-does-not-wait", part: kafka,
 		harm: "Publish succeeds before the broker answers.",
 		file: "broker/kafka/publish.go",
-		from: "return b.producer.beginSend(ctx, to.addressAt(r, parsePartition(r.home))), nil",
-		to:   "b.producer.beginSend(ctx, to.addressAt(r, parsePartition(r.home))); return func() error { return nil }, nil",
+		from: "return awaitOutcome(ctx, out, outcome)",
+		to:   "return nil",
 		pkg:  "test/kafka", test: "TestNoLoss/kafka4/refused/a_publisher_of_many_reports_it",
 	},
 	{

@@ -47,6 +47,9 @@ func (r *router) publishMessage(ctx context.Context, target broker.Target, m *br
 	if err != nil {
 		return nil, err
 	}
+	if target.Queue != "" { // the headers are from the pool, and are sent or copied by the time that this returns
+		defer recycleHeaders(out.Header)
+	}
 	queue, isQueue := parseQueueRef(target.Queue)
 	toSource := isQueue && queue.kind == kindSource
 	// After its first message, the router relies on a cached lookup of the consumer, which may be gone by now. The work
@@ -138,7 +141,7 @@ func (c *conn) publishAsync(ctx context.Context, list []outgoing, stream string)
 
 // encodeHeaders converts a message's headers and properties to NATS headers. The id is left to the caller.
 func encodeHeaders(m *broker.Message) nats.Header {
-	h := make(nats.Header, len(m.Headers)+8) // with room for the properties
+	h := make(nats.Header, len(m.Headers))
 	for name, v := range m.Headers {
 		switch v := v.(type) {
 		case []string:
@@ -151,14 +154,17 @@ func encodeHeaders(m *broker.Message) nats.Header {
 			h[name] = []string{headerValue(name, v)}
 		}
 	}
-	for name, v := range map[string]string{
-		headerCorrelationID: m.CorrelationID, headerReplyTo: m.ReplyTo, headerContentType: m.ContentType,
-		headerContentEncoding: m.ContentEncoding, headerType: m.Type, headerAppID: m.AppID,
-	} {
-		if v != "" {
-			h[name] = []string{v}
+	setProperty := func(name, value string) {
+		if value != "" {
+			h[name] = []string{value}
 		}
 	}
+	setProperty(headerCorrelationID, m.CorrelationID)
+	setProperty(headerReplyTo, m.ReplyTo)
+	setProperty(headerContentType, m.ContentType)
+	setProperty(headerContentEncoding, m.ContentEncoding)
+	setProperty(headerType, m.Type)
+	setProperty(headerAppID, m.AppID)
 	if !m.Timestamp.IsZero() {
 		h[headerTimestamp] = []string{m.Timestamp.UTC().Format(time.RFC3339Nano)}
 	}

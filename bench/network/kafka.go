@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill-kafka/v3/pkg/kafka"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast"
@@ -129,7 +130,14 @@ func connectKafka(b *testbed, options ...kgo.Opt) (_ *kafkaServer, err error) {
 		return nil, err
 	}
 	b.cleanup(s.close)
-	return s, nil
+	return s, b.await("a coordinator of groups", s.hasCoordinator)
+}
+
+// hasCoordinator reports whether a group's offsets can be read. A new server creates their topic at the first request
+// for them, and refuses such requests until it is ready.
+func (s *kafkaServer) hasCoordinator() bool {
+	_, err := kadm.NewClient(s.client).FetchOffsets(s.ctx, s.topic)
+	return err == nil || errors.Is(err, kerr.GroupIDNotFound)
 }
 
 func (s *kafkaServer) close() {

@@ -34,8 +34,8 @@ var reasons = []reason{
 	{"network", "poll every 10 ms", "A row still waits for half of `Poll`, and the relay commits a claim before it publishes."},
 	{"network", "^JetStream.*prefetch of 1,000", "The processor is the limit, and Holdfast also tracks its open messages and has its acks confirmed."},
 
-	{"publishing", "^JetStream", "Holdfast also checks with each batch that the queue's consumer still exists, and adds headers to each message; the share of each is not known."},
-	{"publishing", "^Kafka", "Holdfast compresses with gzip, so that KafkaJS can read the records, and franz-go with the faster snappy; how much of the gap that explains is not known."},
+	{"publishing", "^JetStream", "Most of the gap is processor time to copy, encode and route each message. Holdfast also asks once for each batch whether the queue's consumer still exists, and sends three more headers."},
+	{"publishing", "^Kafka", "Most of the gap is processor time to copy each message and wrap it for the queue's retry topic. A smaller part is gzip, which KafkaJS can read, against franz-go's faster snappy."},
 
 	{"packages", "without pages of files", secondProcess},
 	{"packages", "peak memory of both", "Most of the difference is the sidecar's program code, which processes share and the kernel can drop."},

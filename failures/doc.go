@@ -5,7 +5,7 @@
 // messages out of queues, groups them, carries out plans, and collects receipts, in which consumers report what became
 // of a replayed message. The two only meet in the database, so they may be in different processes.
 //
-// A [Mirror] offers the same operations for messages that stay on the broker.
+// A [Mirror] offers most of these operations for messages that stay on the broker.
 //
 // Texts from messages may contain any character. Escape them before you show them.
 package failures

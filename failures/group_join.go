@@ -18,7 +18,8 @@ const maxCompared = 500
 // mg.patterns. It joins the stored groups that fit a pattern at once. The new ones follow in
 // [messageGrouper.similarTitlesGroup].
 //
-// It compares the titles of each team apart, so that no team's failures rearrange the groups of another.
+// It compares the titles of each team apart, so that one team's failures do not move the stored groups of another. A
+// new group may still join a pattern that another team's failures have made.
 func (mg *messageGrouper) joinSimilarTitles(parsed []*parsedMessage) {
 	newTitlesByTeam := map[string][]string{}
 	for _, m := range parsed {

@@ -70,7 +70,8 @@ func spellOutLiteralError(title string) string {
 
 // maskTitles takes credentials and hidden values out of titles that are about to be shown. [maskGroups] has masked the
 // stored titles, but a new rule for hiding must act at once. Only a message shows which words are hidden, so maskTitles
-// reads one for each group. It prefers a small one, because the console's pages refresh themselves.
+// reads a recent one of each group. It skips a group's own messages if they are large, because the console's pages
+// refresh themselves.
 func maskTitles(t *tx, groups []Group) {
 	if len(groups) == 0 {
 		return

@@ -121,8 +121,9 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any
 			waiting, hasDigest := waitingByDigest[m.digest]
 			seenBefore := hasDigest && m.mayBeDuplicate()
 			// Leave a message out only if it is surely a duplicate. That is so if the store has the same Ref, which is
-			// the broker's own name for this copy. It is also so if the message has an id, and equals one that still
-			// waits for a person. Any other message is stored, and flagged if it was seen before.
+			// the broker's own name for this copy. It is also so if a redelivered message has an id, and equals one
+			// that still waits for a person. Any other message is stored, and flagged if it may be a redelivery of a
+			// stored one.
 			equalsWaiting := waiting > 0 && m.hasID()
 			if seenBefore && (m.Ref != "" || equalsWaiting) {
 				waitingByDigest[m.digest]-- // each waiting message accounts for one duplicate

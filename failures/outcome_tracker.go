@@ -52,8 +52,8 @@ func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 }
 
 // withResolvedNames adds a second receipt for each one whose queue the driver spells in another way, as shop-orders for
-// shop/orders. A receipt only counts if it names the plan's target. The target usually has the driver's spelling, but
-// one that the plan's author has typed may not, so both receipts are kept.
+// shop/orders. A receipt from another queue than the plan's target is ignored. The target usually has the driver's
+// spelling, but one that the plan's author has typed may not, so both receipts are kept.
 func (o *outcomeTracker) withResolvedNames(ctx context.Context, receipts []broker.News) ([]broker.News, error) {
 	all := slices.Clone(receipts)
 	resolved := map[string]string{}

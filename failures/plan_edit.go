@@ -49,7 +49,7 @@ func (e *Edit) check(stored *broker.Stored, kind Kind) error {
 	return nil
 }
 
-// message returns all of the edit but its body as a message, so that it can be stored in an envelope.
+// message returns the edit's headers, content type and key as a message, so that they can be stored in an envelope.
 func (e *Edit) message() *broker.Stored {
 	return &broker.Stored{Message: &broker.Message{Headers: e.Headers, ContentType: e.ContentType, Origin: broker.Origin{Key: e.Key}}}
 }

@@ -118,7 +118,7 @@ func (p *planRecord) reserve(t *tx, items []planItem) *reservedBatch {
 	return batch
 }
 
-// errUnsent is the outcome of a message that nobody has tried to send, because the plan or its server is stopping.
+// errUnsent is the outcome of a message that nobody has tried to send, as when the plan or its server is stopping.
 var errUnsent = errors.New("not sent")
 
 // refusal is the outcome of a message that a check does not let through, as when it has expired. The plan skips the

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Some dead letters do not say in which queue they have failed, so a replay does not know where to send them. If only
-// one queue uses their dead-letter queue, that queue is their "owner". A plan sends them to the owner if its filter
-// names it.
+// Some dead letters do not say in which queue they have failed, so a replay does not know where to send them. If their
+// dead-letter queue is named after a queue, and has no other known source, that queue is their "owner". A plan sends
+// them to the owner if its filter names it.
 
 // namedQueues returns the queues that f names without a wildcard, in any of its alternatives. Negated ones do not
 // count.

@@ -60,7 +60,7 @@ type Request struct {
 	Patience time.Duration `json:"patience_ns,omitempty"`
 
 	// LeaveDoubtful lets a message wait for a person if nobody knows whether its copy has arrived. Otherwise the plan
-	// sends it again, with the header [broker.HeaderRepeat].
+	// sends a stored message again, in a replay with the header [broker.HeaderRepeat].
 	LeaveDoubtful bool `json:"leave_doubtful,omitempty"`
 
 	// Queue replays all messages to this queue, wherever they have failed.

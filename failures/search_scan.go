@@ -54,8 +54,8 @@ func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *name
 	return rest
 }
 
-// visiblePart returns the message as a filter sees it, which is without the values that the policy hides. So no result
-// depends on a hidden value. Each part is decoded and masked only when a condition asks for it.
+// visiblePart returns the message as a filter sees it, which is without the values that the policy hides. Each part is
+// decoded and masked only when a condition asks for it.
 func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
 	mask := masked.ByRules
 	if s.printsValues { // also mask credentials within texts

@@ -131,7 +131,7 @@ func (p trialView) mayBeRequeued(t *tx) bool {
 }
 
 // undrainedFailureQueue returns a parked or dead-letter queue in which a failed copy would go unnoticed, because no
-// server takes its messages now. It returns "" if there is none.
+// server takes its messages now, or a server fails to. It returns "" if there is none.
 func (p trialView) undrainedFailureQueue(t *tx) string {
 	for _, place := range loadDrainedQueues(t) {
 		if p.Places[place.id] && (!place.Drained || place.Trouble != "") {

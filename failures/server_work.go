@@ -36,8 +36,8 @@ type pendingPlans struct {
 	noNews          bool            // a replayed message has the state [NoNews]
 }
 
-// workWatcher polls the database on behalf of a server's tasks, and wakes those that have work. A task that waits for it
-// makes no queries meanwhile, which matters because several tasks exist once for each broker.
+// workWatcher polls the database on behalf of a server's tasks, and wakes those that have work. A task that waits for
+// it makes no queries meanwhile, which matters because several tasks exist once for each broker.
 type workWatcher struct {
 	db   database
 	wake chan struct{} // see pollNow

@@ -73,10 +73,10 @@ var (
 	// foreignInValue matches one in the value of a field or a comparison.
 	foreignInValue = anyOf(
 		`^([-!¬−–—>=≠≤≥(\[~^']|<[^>]*$)`, // a leading operator or quote: queue:!a, release:>1.4, tenant='a'
-		`^[\w.*{-]+[,|]\S`,               // a list: queue:a,b
-		`(^|\.)#($|\.)`,                  // AMQP's wildcard: key:order.#
-		`&&`,                             // an AND
-		`^\d+\.\.\d`,                     // a range
+		`^[\w.*{-]+[,|]\S`, // a list: queue:a,b
+		`(^|\.)#($|\.)`,    // AMQP's wildcard: key:order.#
+		`&&`,               // an AND
+		`^\d+\.\.\d`,       // a range
 	)
 
 	// mistypedField matches a word that looks like a field, such as Queue:a.

@@ -38,7 +38,7 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 	if len(c.Brokers) == 0 {
 		return all, nil
 	}
-	c.Watched().Management = cmp.Or(c.Watched().Management, givenAPI) // Watched is the primary broker
+	c.PrimaryBroker().Management = cmp.Or(c.PrimaryBroker().Management, givenAPI)
 	var usable []*ServedBroker
 	for _, b := range c.Brokers {
 		if err := b.completeForDoctor(base.Broker); err != nil {
@@ -57,7 +57,7 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 		if b.Config.URL == base.Broker.URL {
 			return true
 		}
-		return base.Broker.URL == "" && b == c.Watched()
+		return base.Broker.URL == "" && b == c.PrimaryBroker()
 	})
 	for i, b := range c.Brokers {
 		if i == baseIndex {

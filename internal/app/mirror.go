@@ -18,7 +18,7 @@ import (
 // Each of names is a work queue, a topic or a failure queue. Without names, the mirror finds all failure queues.
 // acceptCharge allows a first read that has side effects, such as counting as a delivery.
 func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
-	b := svc.Config.Watched() // the primary broker
+	b := svc.Config.PrimaryBroker()
 	mustExist := Config{URL: b.Config.URL, MustExist: true}
 	if missing, hasNoBroker := errors.AsType[*embedded.NoBrokerError](mustExist.checkExists()); hasNoBroker { // the path may be mistyped
 		cmp.Or(logger, slog.Default()).Warn("holdfast: the embedded broker does not exist, and is created empty", "folder", missing.Dir)

@@ -28,7 +28,7 @@ func TestPrintedConfigWatchesHoldfastsOwnConsumers(t *testing.T) {
 	served := &ServedBroker{Config: Config{Namespace: "holdfast"}}
 	for _, whole := range []bool{false, true} {
 		text := served.serveConfig(&mirrorListing{workQueues: []string{"orders"}, drainable: []string{"mail.dlq"}}, whole)
-		b := readServeConfig(t, text).Watched()
+		b := readServeConfig(t, text).PrimaryBroker()
 		if b.namesAsWorkQueue("orders") == whole || b.watchesByPattern("shop/new.queue") != whole || !containsQueue(b.DeadLetters, "mail.dlq") {
 			t.Errorf("for the whole broker: %v\n%s", whole, text)
 		}

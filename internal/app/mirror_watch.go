@@ -16,7 +16,7 @@ import (
 // WatchForMirror polls the queues until ctx ends, so that `holdfast console` shows the same states as serve would. It
 // polls more often at first. Call [StoreService.Mirror] before.
 func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
-	b := svc.Config.Watched() // the primary broker
+	b := svc.Config.PrimaryBroker()
 	b.watch.Look = func() console.Look { return monitor.consoleLook(b) }
 	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
 		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil) // nil adds no queues to those that it chooses

@@ -124,9 +124,9 @@ func (c *ServeConfig) Broker(name Named) *ServedBroker {
 	return c.Brokers[len(c.Brokers)-1]
 }
 
-// Watched returns the primary broker, to which flags and variables apply: the one called [DefaultBroker], or else the
+// PrimaryBroker returns the broker to which flags and variables apply: the one called [DefaultBroker], or else the
 // first. Despite the name, serve watches the other brokers too.
-func (c *ServeConfig) Watched() *ServedBroker {
+func (c *ServeConfig) PrimaryBroker() *ServedBroker {
 	if i := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool { return b.Name == DefaultBroker }); i >= 0 {
 		return c.Brokers[i]
 	}

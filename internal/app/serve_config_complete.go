@@ -13,7 +13,7 @@ import (
 // Complete fills in the defaults, and returns all mistakes that show without opening a broker.
 func (c *ServeConfig) Complete() (mistakes error) {
 	if c.isUnconfigured() {
-		c.Watched().Config.URL = LocalBroker
+		c.PrimaryBroker().Config.URL = LocalBroker
 	}
 	for _, b := range c.Brokers {
 		patternErr := b.splitPatterns()
@@ -47,7 +47,7 @@ func (c *ServeConfig) Complete() (mistakes error) {
 // With a store but no broker, somebody may just have forgotten a variable. An embedded broker would then take the real
 // one's name, and get the replays that are meant for it.
 func (c *ServeConfig) isUnconfigured() bool {
-	b := c.Watched()
+	b := c.PrimaryBroker()
 	hasOnlyDefault := len(c.Brokers) == 1 && b.Name == DefaultBroker
 	namesNothing := b.Config.URL == "" && b.Management == "" && c.Store.URL == ""
 	return hasOnlyDefault && namesNothing

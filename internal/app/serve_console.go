@@ -18,7 +18,7 @@ func (svc *StoreService) Console(ctx context.Context, monitor *BrokerMonitor, lo
 		return nil, err
 	}
 	c := svc.Config.Console
-	primary := svc.Config.Watched()
+	primary := svc.Config.PrimaryBroker()
 	c.Store = failures.New(db)
 	c.Outbox, err = svc.openOutbox(ctx)
 	if err != nil {

@@ -80,10 +80,10 @@ func readServeConfig(t *testing.T, text string) *ServeConfig {
 func watchOf(t *testing.T, brokers string, driver Broker) *queueWatch {
 	c := readServeConfig(t, "brokers: {"+brokers+"}")
 	shown := console.Broker{Name: DefaultBroker, Driver: driver}
-	for _, q := range c.Watched().Queues {
+	for _, q := range c.PrimaryBroker().Queues {
 		shown.Queues = append(shown.Queues, q.Name)
 	}
-	return c.newQueueWatch(c.Watched(), shown)
+	return c.newQueueWatch(c.PrimaryBroker(), shown)
 }
 
 func namesOf(all []incident.Queue) string {

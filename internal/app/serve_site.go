@@ -65,7 +65,7 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 	svc.Config.Console.WriteError = server.WriteError // lets the console show that the store cannot be written
 	svc.Config.logHostChanges(c.Previous, c.Logger)
 	s := &Site{Service: svc, Server: server, logger: c.Logger}
-	primary := svc.Config.Watched()
+	primary := svc.Config.PrimaryBroker()
 	s.addBroker(primary, c)
 	for _, b := range svc.Config.Brokers {
 		if b != primary {

@@ -23,7 +23,7 @@ func TestTheDocumentedConfigIsValid(t *testing.T) {
 	text, _, _ = strings.Cut(text, "```")
 	var c ServeConfig
 	err = c.Read(&settings.File{Getenv: func(string) string { return "postgres://h/db" }}, []byte(text))
-	if err != nil || len(c.Brokers) != 2 || c.Watched().Inboxes[0].Consumer != "billing" || !c.Policy.Approval {
+	if err != nil || len(c.Brokers) != 2 || c.PrimaryBroker().Inboxes[0].Consumer != "billing" || !c.Policy.Approval {
 		t.Errorf("%+v, %v", c, err)
 	}
 }

@@ -145,9 +145,9 @@ func (q *queueRead) matches(selection triage.Selection) contents.Place {
 	place := q.count().Place(q.Found.Role)
 	place.Unread = int64(q.unread()) // Place has also counted the messages that do not match as unread.
 	place.IsFiltered = !selection.Empty()
-	// MayBeOthers makes the count an upper bound. Here only unread messages can inflate it, and they count only if
+	// MayBeTooHigh makes the count an upper bound. Here only unread messages can inflate it, and they count only if
 	// there is no filter.
-	place.MayBeOthers = place.MayBeOthers && place.Unread > 0 && !place.IsFiltered
+	place.MayBeTooHigh = place.MayBeTooHigh && place.Unread > 0 && !place.IsFiltered
 	return place
 }
 

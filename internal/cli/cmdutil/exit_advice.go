@@ -19,7 +19,7 @@ import (
 
 // PrintError writes each line of err after "holdfast: ", and then the advice of [ErrorAdvice].
 func PrintError(w io.Writer, err error) {
-	text := strings.TrimSpace(WordRefusals(err.Error()))
+	text := strings.TrimSpace(RefusalsInFlagTerms(err.Error()))
 	if text == "" {
 		return
 	}

@@ -68,7 +68,7 @@ func (r *Runtime) sensitiveKeys(b app.Broker) (sensitive.Rule, error) {
 func (r *Runtime) warnOfRisk(risk queues.Risk) {
 	switch {
 	case risk.Level == queues.Refuse:
-		r.Warnf("this is refused: %s", WordRefusals(risk.String()))
+		r.Warnf("this is refused: %s", RefusalsInFlagTerms(risk.String()))
 	case risk.Code == queues.OtherNamespace: // Names starts with that namespace
 		r.Warnf("%s: then give --namespace %s", risk.Text(), textfmt.ShellWord(risk.Names[0]))
 	default:
@@ -99,9 +99,9 @@ var remedies = map[queues.Code]string{
 		"or send it whole with --payload-field body",
 }
 
-// WordRefusals replaces the code that ends each refusal in text with advice about the flags of the command. The library
+// RefusalsInFlagTerms replaces the code that ends each refusal in text with advice about the flags of the command. The library
 // that wrote the refusal does not know those flags.
-func WordRefusals(text string) string {
+func RefusalsInFlagTerms(text string) string {
 	return queues.Reword(text, func(code queues.Code) string {
 		if code.Acceptable() {
 			return "To go ahead all the same, add --accept-risk " + string(code)

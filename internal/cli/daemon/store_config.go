@@ -70,7 +70,7 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	f.addDefaultBroker(r, config)
 	mistakes = errors.Join(mistakes, f.applyWebhook(r, config))
 	f.chooseDatabases(r, config, db, webhookInFile)
-	primary := config.Watched() // the broker to which flags and variables apply
+	primary := config.PrimaryBroker() // the broker to which flags and variables apply
 	primary.Management = r.FlagOrEnv(cmp.Or(management, primary.Management), cmdutil.ManagementVariables)
 	for _, b := range config.Brokers {
 		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.Namespace)
@@ -142,7 +142,7 @@ func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
 	// Unless --ingest needs the default broker, add nothing if the file has that URL under another name, or if there is
 	// no URL and the file has other brokers.
 	coveredByFile := slices.ContainsFunc(c.Brokers, func(b *app.ServedBroker) bool { return url == "" || b.Config.URL == url })
-	if coveredByFile && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
+	if coveredByFile && len(f.Ingest) == 0 && c.PrimaryBroker().Name != app.DefaultBroker {
 		return
 	}
 	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"}) // finds or adds it

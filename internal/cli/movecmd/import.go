@@ -129,7 +129,7 @@ func countAndImport(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, 
 	options.Told = func(i triage.Imported) { progress.Update(triage.Outcome{Moved: i.Moved}) }
 	options.Bad = func(lineNumber int, err error) {
 		progress.Clear()
-		r.Warnf("line %d: %s", lineNumber, cmdutil.WordRefusals(err.Error()))
+		r.Warnf("line %d: %s", lineNumber, cmdutil.RefusalsInFlagTerms(err.Error()))
 	}
 	done, err := importFromStart(ctx, driver, checker, file, options)
 	progress.Clear()

@@ -74,7 +74,7 @@ func (p *parkRun) suggestUnchosenSuspect(report parking.Report) {
 // nothingParkedError says why no message was chosen, and what to try next.
 func (p *parkRun) nothingParkedError(report parking.Report) error {
 	if report.Refusal != "" {
-		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(report.Refusal))
+		return cmdutil.Usagef("nothing was parked: %s", cmdutil.RefusalsInFlagTerms(report.Refusal))
 	}
 	if p.request.Selects() {
 		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.suggestedCommand("park --dry-run"))

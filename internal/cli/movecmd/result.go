@@ -81,7 +81,7 @@ func (r *resultReporter) onFailed(m *broker.Stored, err error) {
 // reportKept says why a message stays in its queue. lineType is that of a [keptLine]. The text output names only the
 // first message for each reason.
 func (r *resultReporter) reportKept(lineType string, m *broker.Stored, codedReason string) {
-	why := cmdutil.WordRefusals(codedReason)
+	why := cmdutil.RefusalsInFlagTerms(codedReason)
 	entry := triage.NewEntry(m, triage.Detail{})
 	if r.JSON() {
 		// If the output is broken, printing the result line reports that.

@@ -81,10 +81,10 @@ func printDryRun(ctx context.Context, session *storesession.Session, request fai
 	printHeldLeftOut(session, &out, &result.Held)
 	out.Lines("changes", strings.Join(result.Difference, "\n"))
 	for _, warning := range result.Warnings {
-		session.Warnf("%s", cmdutil.WordRefusals(warning))
+		session.Warnf("%s", cmdutil.RefusalsInFlagTerms(warning))
 	}
 	if result.Refusal != "" {
-		session.Warnf("this is refused: %s", cmdutil.WordRefusals(result.Refusal))
+		session.Warnf("this is refused: %s", cmdutil.RefusalsInFlagTerms(result.Refusal))
 	}
 	return nil
 }

@@ -107,5 +107,5 @@ func ItemText(item failures.Item) string {
 	}
 	// Again is the number under which a failed copy was stored. Mark flags a special case, such as a refused message.
 	return text + render.UnlessZero(", now message ", item.Again) +
-		render.UnlessZero(", ", storesession.DisplayName(item.Mark)) + render.UnlessZero(": ", cmdutil.WordRefusals(item.Note))
+		render.UnlessZero(", ", storesession.DisplayName(item.Mark)) + render.UnlessZero(": ", cmdutil.RefusalsInFlagTerms(item.Note))
 }

@@ -21,7 +21,7 @@ func printPlanProgress(out *render.Details, p *failures.Plan) {
 		return
 	}
 	for _, why := range textfmt.LargestFirst(p.Skipped) {
-		out.Field("not sent", textfmt.Number(p.Skipped[why])+": "+cmdutil.WordRefusals(why))
+		out.Field("not sent", textfmt.Number(p.Skipped[why])+": "+cmdutil.RefusalsInFlagTerms(why))
 	}
 	if p.Repeated > 0 {
 		out.Field("sent again", textfmt.Number(p.Repeated)+" in doubt; their consumer may have got them twice")
@@ -48,7 +48,7 @@ func stageText(p *failures.Plan) string {
 		"sent": ", expects news", "ready": ", not started", "asked": ", needs the approval of a second person",
 		"trial": fmt.Sprint(", step ", p.Trial.Step), "stopped": " by itself",
 	}
-	return name + suffixes[name] + render.UnlessZero(": ", cmdutil.WordRefusals(p.Note))
+	return name + suffixes[name] + render.UnlessZero(": ", cmdutil.RefusalsInFlagTerms(p.Note))
 }
 
 // progressText counts the plan's messages by what has become of them, as in "done 40, failed again 2, to go 8".

@@ -71,7 +71,7 @@ func (v *View) warn(warnings []string) {
 	for _, w := range warnings {
 		if !slices.Contains(v.warned, w) {
 			v.warned = append(v.warned, w)
-			v.Warnf("%s", cmdutil.WordRefusals(w))
+			v.Warnf("%s", cmdutil.RefusalsInFlagTerms(w))
 		}
 	}
 }
@@ -166,7 +166,7 @@ func printPlanOptions(out *render.Details, p *failures.Plan) {
 // printPlanExclusions lists the messages that match the filter but are not in the plan, by reason.
 func printPlanExclusions(session *storesession.Session, out *render.Details, preview *failures.Preview) {
 	for _, why := range textfmt.LargestFirst(preview.Refused) {
-		out.Field("left out", textfmt.Number(preview.Refused[why])+" refused: "+cmdutil.WordRefusals(why))
+		out.Field("left out", textfmt.Number(preview.Refused[why])+" refused: "+cmdutil.RefusalsInFlagTerms(why))
 	}
 	for _, otherPlan := range textfmt.LargestFirst(preview.Taken) {
 		remark := advice.FindOtherPlan(&session.Snapshot.Status, otherPlan).WhyNotToCancel(preview.Taken[otherPlan])

@@ -79,9 +79,9 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return err
 	}
 	defer service.Close()
-	// Without operands, take the queues that the file lists for the primary broker (Watched). If the file has patterns,
+	// Without operands, take the queues that the file lists for the primary broker. If the file has patterns,
 	// names stays empty, so that the mirror searches for the queues.
-	if primary := service.Config.Watched(); len(names) == 0 && !primary.HasPatterns() {
+	if primary := service.Config.PrimaryBroker(); len(names) == 0 && !primary.HasPatterns() {
 		for _, q := range slices.Concat(primary.Queues, primary.DeadLetters) {
 			names = append(names, q.Name)
 		}
@@ -115,7 +115,7 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	}
 	config := service.Config
 	config.Store = app.StoreConfig{URL: storeURL}
-	config.Watched().Config.Name = "holdfast console" // the name of the connection
+	config.PrimaryBroker().Config.Name = "holdfast console" // the name of the connection
 	config.Policy = app.PolicyForCopy(config.Policy)  // no message may expire from the copy while the broker has it
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {
@@ -132,7 +132,7 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 // serve runs the web console until ctx ends. Meanwhile the mirror keeps the copy up to date, and a monitor runs the
 // checks of holdfast doctor.
 func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
-	primary := service.Config.Watched()
+	primary := service.Config.PrimaryBroker()
 	moreQueues := primary.Surveyed
 	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
 		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors

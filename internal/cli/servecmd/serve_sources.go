@@ -68,9 +68,9 @@ func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
 }
 
 // configWithStore returns the sources that serve with a store polls for the broker b. The flags, the databases and
-// Prometheus are checked only with the primary broker, which c.Watched returns.
+// Prometheus are checked only with the primary broker.
 func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b *app.ServedBroker) app.GatherConfig {
-	if b != c.Watched() {
+	if b != c.PrimaryBroker() {
 		return app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Timeout: f.timeout}
 	}
 	cfg := f.baseConfig(r)

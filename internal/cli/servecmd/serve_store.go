@@ -61,7 +61,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 	}
 	s.current.Store(first)
 	defer func() { s.current.Load().Service.Close() }() // closes the last site's connections; run closes the earlier ones
-	primaryBroker := service.Config.Watched()
+	primaryBroker := service.Config.PrimaryBroker()
 	if primaryBroker.Config.URL == app.LocalBroker && service.Config.Store.URL == app.LocalStore {
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)

@@ -195,7 +195,7 @@ func (g *giveBackResult) advice() string {
 func warnNotReturned(r *cmdutil.Runtime, p *failures.Plan) {
 	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
-			r.Warnf("%s stayed: %s", textfmt.Count(int(reasons[why]), "message"), cmdutil.WordRefusals(why))
+			r.Warnf("%s stayed: %s", textfmt.Count(int(reasons[why]), "message"), cmdutil.RefusalsInFlagTerms(why))
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Taken)) { // the other open plans that have matching messages

@@ -19,9 +19,9 @@ type Place struct {
 	IsFiltered   bool // only the matches of a filter count, and unread messages may not match
 	IsIncomplete bool // it may have further messages, which could not be counted
 
-	// MayBeOthers says that the numbers may be too high, because they include messages other than the source queue's
+	// MayBeTooHigh says that the numbers may be too high, because they include messages other than the source queue's
 	// failures. Those may have failed in another queue, or a handler may only have postponed them.
-	MayBeOthers bool
+	MayBeTooHigh bool
 }
 
 // Failed adds up the failed messages in some places, and says whether the sum may be too low or too high. Commands,
@@ -30,7 +30,7 @@ func Failed(places ...Place) (sum queues.FailedCount) {
 	hasUnassigned := false
 	for _, p := range places {
 		failed := p.Failed
-		mayBeTooHigh := p.MayBeOthers
+		mayBeTooHigh := p.MayBeTooHigh
 		if p.Unread != 0 {
 			if p.countsUnread() {
 				failed += p.Unread
@@ -65,13 +65,13 @@ func (p Place) unreadPart() Place {
 	if !p.countsUnread() {
 		return Place{IsIncomplete: p.IsIncomplete || p.Unread != 0}
 	}
-	return Place{Unread: p.Unread, MayBeOthers: p.MayBeOthers || p.IsDoubtful, IsIncomplete: p.IsIncomplete}
+	return Place{Unread: p.Unread, MayBeTooHigh: p.MayBeTooHigh || p.IsDoubtful, IsIncomplete: p.IsIncomplete}
 }
 
 // PlaceOfSum turns an earlier result of [Failed], perhaps from another process, into a place, so that it can be added
 // to other places. A sum that is [Uncounted] becomes an empty place that IsIncomplete.
 func PlaceOfSum(n queues.FailedCount) Place {
-	return Place{Failed: max(n.Failed, 0), MayBeOthers: n.FailedAtMost, IsIncomplete: n.FailedAtLeast}
+	return Place{Failed: max(n.Failed, 0), MayBeTooHigh: n.FailedAtMost, IsIncomplete: n.FailedAtLeast}
 }
 
 // Place describes the counted queue for [Failed]. role says what kind of failure queue it is.
@@ -86,7 +86,7 @@ func (c QueueCount) Place(role queues.Role) Place {
 		Unread:       int64(max(c.Messages-c.Read, 0)),
 		IsDoubtful:   c.IsDoubtful,
 		IsIncomplete: c.AtLeast,
-		MayBeOthers:  c.mayBeTooHigh(role),
+		MayBeTooHigh: c.mayBeTooHigh(role),
 	}
 }
 

@@ -17,7 +17,7 @@ func TestFailed(t *testing.T) {
 	}{
 		"empty":                                {Place{}, "0"},
 		"a dead-letter queue needs no read":    {Place{Failed: 2, Unread: 5}, "7"},
-		"a shared one may have others":         {Place{Unread: 5, MayBeOthers: true}, "at most 5"},
+		"a shared one may have others":         {Place{Unread: 5, MayBeTooHigh: true}, "at most 5"},
 		"a filter has not seen the rest":       {Place{Failed: 2, Unread: 5, IsFiltered: true}, "at least 2"},
 		"only live work":                       {Place{Live: 432, IsDoubtful: true}, "0"},
 		"live work, and more behind it":        {Place{Live: 432, Unread: 70, IsDoubtful: true}, "?"},

@@ -72,7 +72,7 @@ func (c *collector) addHeldGroups(held *Read, states []queuestate.Status) {
 		})
 		c.places = append(c.places, contents.Place{
 			Unread:       leftOut.Count,
-			MayBeOthers:  !haveAllFailed,                                   // some may be only postponed
+			MayBeTooHigh: !haveAllFailed,                                   // some may be only postponed
 			IsIncomplete: leftOut.Count == 0,                               // their number is not known
 			IsFiltered:   !c.root.Only("broker", "team", "queue", "state"), // the filter has conditions on single messages
 		})
@@ -102,7 +102,7 @@ func (c *collector) addUnread(n queues.FailedCount, selected filter.Result, what
 	default:
 		c.Notes = append(c.Notes, fmt.Sprintf("%s: no group has the %s (%s). To see their errors, run holdfast parked", queue, what, n.FailedText()))
 	}
-	c.places = append(c.places, contents.Place{Unread: max(n.Failed, 0), MayBeOthers: n.FailedAtMost, IsIncomplete: n.FailedAtLeast, IsFiltered: selected != filter.Yes})
+	c.places = append(c.places, contents.Place{Unread: max(n.Failed, 0), MayBeTooHigh: n.FailedAtMost, IsIncomplete: n.FailedAtLeast, IsFiltered: selected != filter.Yes})
 }
 
 // addUnnamed handles the stored dead letters of s that do not say in which queue they have failed. A filter on the

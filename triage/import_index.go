@@ -11,8 +11,8 @@ import (
 
 // A repeated import must not publish a message twice, but two different messages may be equal in every byte, and
 // neither may be lost. So an import gives each message a mark, in the header [broker.HeaderImported], and looks for
-// that mark in the destination. A message without a mark, such as an original that the export has left in its queue, is
-// recognised by its content, and matches only one line.
+// that mark in the destination. In a failure queue, a message without a mark, such as an original that the export has
+// left there, is recognised by its content, and matches only one line.
 //
 // A failure store (Holdfast's database of failed messages) writes the same header when it gives a message back to its
 // queue. Its marks have another form.

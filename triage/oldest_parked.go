@@ -24,9 +24,10 @@ type Parking interface {
 // delivery limit, which a read could count against. It also returns one if a failure store moves the parked messages
 // into its database: use the store's OldestParked then.
 //
-// b must have the consumer's settings, such as its namespace. If the messages of one of the queues are parked under
-// another namespace, or in a queue that many sources share, the function returns an error. If a queue has no parked
-// queue, as when another client consumes it, the function warns once through [slog.Default], and finds no message.
+// b must have the consumer's settings, such as its namespace. If the function finds that one of the queues parks
+// elsewhere than those settings say, under another namespace or in a shared queue, it returns an error. If a queue has
+// no parked queue, as when another client consumes it, the function warns once through [slog.Default], and finds no
+// message.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	return pruning.OldestParked(b, listForPruning, queues...)
 }

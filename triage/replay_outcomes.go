@@ -16,9 +16,9 @@ import (
 )
 
 // Nothing on a broker shows whether a replayed copy was processed. So Holdfast's consumers report the outcome of each
-// copy, and this file records those reports. Other consumers cannot report. For them, it notes where a copy would turn
-// up if it failed again, and [Following.Wait] watches those queues: if no copy turns up for long enough, that silence
-// counts as success.
+// copy, where the broker can carry reports, and this file records those reports. Other consumers cannot report. For
+// them, it notes where a copy would turn up if it failed again, and [Following.Wait] watches those queues: if no copy
+// turns up for long enough, that silence counts as success.
 
 // Following tracks the outcomes of the messages of one replay. Holdfast's consumers report each outcome. With other
 // consumers, a copy that fails again is found in its dead-letter queue.
@@ -111,7 +111,8 @@ func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 }
 
 // noteWhereFailureShows notes where the copy of m would turn up if it failed again. It notes nothing if its consumer
-// will report, or if the copy goes to another queue than the one in which m has failed. The lock is held.
+// will report, if the copy goes to an exchange, or if another library has failed on m in another queue than the target.
+// The lock is held.
 func (f *Following) noteWhereFailureShows(m *broker.Stored, fate *Fate, a broker.Action) {
 	hold := ""
 	if f.places != nil {

@@ -78,7 +78,7 @@ type replayWait struct {
 }
 
 // poll checks the broker once, unless a consumer has reported. While the copies may still fail, it only scans the
-// failure queues that are due. After that it scans all of them, and concludes: a copy that has turned up nowhere ends
+// failure queues that are due. After that all of them are due, and it concludes: a copy that has turned up nowhere ends
 // as [EndTaken], if it was taken from its queue and its failure would have been noticed.
 func (w *replayWait) poll(ctx context.Context) error {
 	if w.anyConsumerReported() || w.concluded {

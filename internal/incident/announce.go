@@ -82,7 +82,7 @@ func (e *Entry) hasGrownFrom(toldCount int64) bool {
 	countIsOfFailedMessages := e.OfGroup() || e.Kind == Untaken
 
 	// On a busy queue, failures pile up at a steady rate without anything getting worse. So expect toldCount for each
-	// minute of the incident. SteadyFor has those minutes, and is 0 on other queues.
+	// minute of the incident. SteadyFor has those minutes, and is 0 if the queue has not been busy.
 	atSteadyRate := toldCount * max(e.SteadyFor, 1)
 	return countIsOfFailedMessages && e.Count >= max(minGrownCount, growthFactor*atSteadyRate)
 }

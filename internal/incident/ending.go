@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// This file words the notification that ends an incident. People take an end for an all-clear, so each text says what
-// may still be left to do.
+// This file words the notification that ends an incident. People take an end for an all-clear, so the text says if
+// messages may have been lost, or still need a replay.
 
 // These parts of endings have names, because [Entry.Ending] and [ForSecrets] find and replace them.
 const (

@@ -7,9 +7,9 @@ import (
 )
 
 // Some libraries dead-letter a message at its first failure. One bug then alarms for its dead letters, with the kind
-// [Untaken], and minutes later the counters show that most attempts fail. That deserves a second alarm only if the
-// error differs. So [List.Questions] asks serve, the monitoring server, to read the current error from the dead
-// letters, and the second alarm waits for the answer.
+// [Untaken], and minutes later the counters show that most attempts fail. That needs no second alarm if the error is
+// the same. So [List.Questions] asks serve, the monitoring server, to read the current error from the dead letters, and
+// the second alarm waits for the answer.
 
 // failingCheck says how far that comparison of errors has got. It is empty while none is needed.
 type failingCheck string

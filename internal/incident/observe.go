@@ -7,8 +7,9 @@ import (
 )
 
 // After each poll of the brokers, package queuestate gives a [Verdict] on each queue. This file turns those verdicts
-// into entries of the list. A queue has one entry, whose kind follows its state, so that one outage is announced once,
-// whichever forms it takes. An entry is pending at first, and becomes due once it has lasted long enough for an alarm.
+// into entries of the list. A queue has one entry, whose kind follows its state, so that an outage is not announced
+// again each time it changes its form. [Verdict.needsNewAlarm] has the exceptions. An entry is usually pending at
+// first, and becomes due once it has lasted long enough for an alarm.
 
 // Observe raises and clears the incidents of queues and brokers, after a poll. It returns the keys of the subjects that
 // it could judge. The entries of the others keep their last known state.

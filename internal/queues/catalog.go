@@ -24,7 +24,7 @@ type Driver interface {
 // is called its source.
 //
 // [Catalog.All] lists the whole broker, and [Catalog.Of] the failure queues of one source. A catalog asks the broker
-// for its list once, so make a new one to see changes. It may be used from several goroutines.
+// for the whole list once, so make a new one to see changes. It may be used from several goroutines.
 type Catalog struct {
 	Broker string // the broker's name; see [FailureQueue].Broker
 	Driver Driver
@@ -152,7 +152,8 @@ func (c *Catalog) routedQueue(queue string, sources ...string) FailureQueue {
 }
 
 // queueNamedForFailures describes a queue that is named like a dead-letter queue, while no route is known to lead
-// there. The result is Conventional if nobody would give that name to a work queue.
+// there. The result is Conventional if nobody would give that name to a work queue, or if it is a library's name for
+// the failure queue of a queue that exists.
 func (c *Catalog) queueNamedForFailures(ctx context.Context, queue string, sources ...string) FailureQueue {
 	conventional := queuename.Conventional(queue, func(owner string) bool { return c.exists(ctx, owner) })
 	if source := ParkedSource(c.Driver, queue); source != "" {

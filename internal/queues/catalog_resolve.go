@@ -14,8 +14,8 @@ import (
 // records.
 
 // Resolve returns the queues that a typed name means. It extends [resolve.Typed] by what the failure queues show: a
-// topic of dead letters gets no groups, because it means its own records. Any other topic also gets the groups that are
-// gone, but have left failed messages.
+// topic of dead letters gets no groups, because it means its own records. Any other topic may also get the groups that
+// are gone, but have left failed messages.
 func (c *Catalog) Resolve(ctx context.Context, typed string) (resolve.Name, error) {
 	name, err := resolve.Typed(ctx, c.Driver, typed)
 	if err != nil || !resolve.MayBeTopic(c.Driver, name.Queue) {

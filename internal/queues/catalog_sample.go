@@ -29,8 +29,8 @@ type sample struct {
 	reachedEnd bool           // the queue has no further messages
 }
 
-// sample browses up to limit messages of q, and leaves them there. It reads nothing if that has side effects, or would
-// keep messages from a consumer.
+// sample browses up to limit messages of q, and leaves them there. It reads nothing if q has a consumer, or if the read
+// costs too much: see [FailureQueue.allowsSample].
 func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s sample, err error) {
 	depth, err := readcost.Describe(ctx, c.Driver, q.Name)
 	if err != nil {

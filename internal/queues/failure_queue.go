@@ -70,7 +70,8 @@ type FailureQueue struct {
 	// that does not show it may be another team's.
 	Shared bool
 
-	// Conventional says that nobody would give this name to a work queue, as with orders.dlq.
+	// Conventional says that the name clearly means failures, as with orders.dlq, or with orders_error if there is a
+	// queue orders.
 	Conventional bool
 
 	// Live tells people why this seems to be a work queue, such as "a service consumes it", or is empty.

@@ -6,7 +6,8 @@
 // [Node], and then [Node.Eval] and [Message]. write.go builds and rewrites the text of filters.
 //
 // OR binds more tightly than a space. So a filter is a list of parts that must all match, and a part that is appended
-// to its text narrows every alternative.
+// to its text holds for every alternative. But some fields give alternatives if they are repeated, so appending queue:b
+// to queue:a widens the filter.
 package filter
 
 import (

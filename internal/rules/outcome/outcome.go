@@ -18,7 +18,8 @@ import (
 
 // Identity returns a value that is the same for a dead letter and for its copy when that has failed again. It
 // recognises the copy if the consumer has dropped the headers that the replay added, as Dramatiq and most hand-written
-// code do. It is "" for a message that only Holdfast or the broker has moved, because both keep those headers.
+// code do. Holdfast and the broker keep those headers. So it is "" for a message that Holdfast has parked, and for one
+// without a library's id that only the broker has moved.
 func Identity(m *broker.Stored) string {
 	if movedByHoldfast := m.Capture != nil && m.Capture.Reason != ""; movedByHoldfast {
 		return ""

@@ -62,8 +62,8 @@ type Target struct {
 	// Symfony and Laravel do, never shows as a consumer. An emptied queue is the only sign that such a worker runs.
 	EmptyAt time.Time
 
-	// ReportsOutcomes is true if the originals have failed in a consumer that uses Holdfast. Such a consumer reports on
-	// each copy, so its silence is no success.
+	// ReportsOutcomes is true if the originals have failed in a consumer that uses Holdfast. Such a consumer should
+	// report on each copy, so its silence is no success. Only the failure store sets it.
 	ReportsOutcomes bool
 
 	// OnlyHoldfastReads is true if only consumers that use Holdfast take the copies, as when those wait in one of its

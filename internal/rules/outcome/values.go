@@ -43,7 +43,7 @@ func ValuesWithoutNotes(m *broker.Message) string {
 // digest hashes the values of a body, except the top-level fields that leaveOut picks. It hashes the bytes of a body
 // that cannot be parsed.
 func digest(m *broker.Message, leaveOut func(*content.Value) bool) string {
-	// Some libraries keep an id in the body. They also count attempts there, so only the id stays the same.
+	// Some libraries keep an id in the body. They may also count attempts there, so the rest can change.
 	if id := dlqformat.MessageID(nil, m.Body); id != "" {
 		return id
 	}

@@ -24,9 +24,9 @@ type statusBuilder struct {
 
 // describe fills in the numbers and warnings of the status.
 //
-// Successes are counted from the replicas' reports if those cover all consumers. Otherwise they come from the broker's
-// acknowledgements, which also follow a failure that a library has published again. Status.Acknowledged marks that
-// case, so that people read "acknowledged" and not "done".
+// Successes are counted from the replicas' reports if those cover all consumers, or if the broker counts no
+// acknowledgements. Otherwise they come from the broker's acknowledgements, which also follow a failure that a library
+// has published again. Status.Acknowledged marks that case, so that people read "acknowledged" and not "done".
 func (b *statusBuilder) describe(brakes incident.Brakes) {
 	const unknown = incident.Unknown
 	b.status = Status{

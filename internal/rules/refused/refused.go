@@ -1,7 +1,7 @@
 // Package refused finds the messages that a service keeps refusing. A handler can postpone a message without spending
 // an attempt, as when its service is busy. Such messages never become dead letters meanwhile, so an outage could go
-// unnoticed. They wait in the same delay queues as ordinary retries, which are no incident, and only their headers tell
-// the two apart. So [Finder.Find] reads a sample.
+// unnoticed. Where a driver has delay queues, they wait there among the ordinary retries, which are no incident, and
+// only their headers tell the two apart. So [Finder.Find] reads a sample.
 package refused
 
 import (

@@ -11,8 +11,8 @@ import (
 )
 
 // A user may have a role for only some source queues: for those with certain names, or for those that a team owns. This
-// file turns such permissions into a view of the failure store. The store then enforces them, so that no handler can
-// forget a check.
+// file turns such permissions into a view of the failure store. That view enforces them, so a handler that uses it
+// does not find the messages of other queues.
 //
 // A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.storeFor limits
 // the store to the queues in which the user has a role. rc.user is who has signed in.

@@ -54,9 +54,9 @@ func (r heldRead) failedLeftOut() []failures.HeldLeftOut {
 	return slices.DeleteFunc(slices.Clone(r.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
 }
 
-// hasAllOf reports whether the read has found every failed message in the holds, which now have failedInHolds. It is
-// false if the holds have shrunk since the read, as after a replay, because the read still counts the replayed
-// messages.
+// hasAllOf reports whether the read has found every failed message that the holds had when it ran. They now have
+// failedInHolds. It is false if the holds have shrunk since the read, as after a replay, because the read still counts
+// the replayed messages.
 func (r heldRead) hasAllOf(failedInHolds int64) bool {
 	hasSeenAny := r.Total > 0 || len(r.LeftOut) > 0 // a read is also empty if no server could make it
 	return r.complete && hasSeenAny && r.failedInHolds <= failedInHolds && len(r.failedLeftOut()) == 0

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 )
 
-// An empty list must not pass for an all-clear if some failed messages could not be read. So each list has a
-// [coverage.Scope], which says what was read and what was not.
+// An empty list must not pass for an all-clear if some failed messages could not be read. So a list of messages or
+// of groups has a [coverage.Scope], which says what was read and what was not.
 
 // temporaryCopy is how a scope names a store that only has copies of the messages on a broker.
 const temporaryCopy = "this copy"

@@ -55,8 +55,8 @@ func (page *overviewPage) chooseHeadline(teamRank func(...incident.Source) int) 
 	// Between the incident and the new group, the one in the user's own team leads. With a tie, only a severe incident
 	// does.
 	//
-	// A serve that only watches the queues has no store, but a temporary copy. In that, even old dead letters make a
-	// new group. So there, a minor incident does not give way to the group.
+	// A serve that only watches the queues stores no messages, and shows a temporary copy of them. In that, even old
+	// dead letters make a new group. So there, a minor incident does not give way to the group.
 	if page.Top != nil && (isSevere || !page.OnlyWatches) {
 		incidentRank := teamRank(inc.Sources...)
 		groupRank := teamRank(page.Top.sources()...)

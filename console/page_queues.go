@@ -62,8 +62,8 @@ func (page queuesPage) HasUndrainedQueue() bool {
 	return slices.ContainsFunc(page.Places, func(p failures.Place) bool { return !p.Drained || p.Trouble != "" })
 }
 
-// loadNewGroupTitles gives the row of each failing queue an error, from the groups of stored messages. It need not
-// read held messages, because the poller already has the error of one for each queue.
+// loadNewGroupTitles gives the row of a failing queue the title of a group of its stored messages that is new, back or
+// growing. It reads no held messages, because a row takes their error from the poller's example.
 func (rc *requestContext) loadNewGroupTitles(s *snapshot) error {
 	if rc.isAPI || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
 		return nil

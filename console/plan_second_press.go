@@ -138,9 +138,9 @@ func (all replaysByID) canStandIn(ids []int64, refused map[string]int64) bool {
 	return len(unexplained) == 0
 }
 
-// replayLocks lets only one request at a time make a replay with the same filter, apart from its upto:. Two presses at
-// the same moment would otherwise both find no earlier plan. The lock does not reach across servers. There a second
-// plan may be made, but it takes no message from the first.
+// replayLocks lets only one browser request at a time make a plain replay with the same filter, apart from its upto:.
+// Two presses at the same moment would otherwise both find no earlier plan. The lock does not cover the API, or reach
+// across servers. There a second plan may be made, but it takes no message from the first.
 type replayLocks struct {
 	mu sync.Mutex
 

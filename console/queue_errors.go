@@ -30,7 +30,8 @@ type queueErrors struct {
 	Cards  []errorCard
 	Groups int // how many errors there are, also without a card
 
-	// Count is how many messages a replay of all would take. If MayLackHeld is true, there may be more held ones.
+	// Count is how many messages a replay of all would take, if [queueErrors.IsCounted]. If MayLackHeld is true, there
+	// may be more held ones.
 	Count       int64
 	MayLackHeld bool
 

@@ -203,8 +203,8 @@ func errorLineFunc(ctx context.Context, loadStatus func() (failures.Status, erro
 	}
 }
 
-// trackQueuesWithFailures remembers which queues have failed messages, so that a poll need not ask the database.
-// backlogs cover only the queues of scopedStore, so it replaces only those.
+// trackQueuesWithFailures remembers which queues have failed messages, so that a poll need not ask the database for
+// them. backlogs cover only the queues of scopedStore, so it replaces only those.
 func (p *queuePoller) trackQueuesWithFailures(backlogs []failures.Backlog, scopedStore *failures.Store) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

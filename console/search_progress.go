@@ -15,8 +15,8 @@ import (
 
 var errSearchStopped = httpErrorf(http.StatusConflict, "you have stopped this search")
 
-// searchKey names a search by its user and its filter. So links and forms need no id for it, and nobody can find
-// another user's.
+// searchKey names a search by its user's name and its filter. So links and forms need no id for it, and a user finds
+// only the searches that run under their name.
 type searchKey struct {
 	user   string
 	filter failures.Filter

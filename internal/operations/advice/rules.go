@@ -60,7 +60,7 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 }
 
 // withRollbackObjection adds to e what the queue's history says against a rollback. It reads that history only if the
-// advice would otherwise be a rollback.
+// running release is suspected.
 func (a *Advisor) withRollbackObjection(e evidence, g *failures.Group) evidence {
 	if e.suspectsRelease() && a.detail != nil {
 		e.rollbackObjection = againstRollback(a.detail(e.failingSource), e.failingRelease, g.Count)

@@ -18,8 +18,8 @@ const maxWaitForReader = time.Second
 
 // Holds reads the hold queues of one broker, in which messages wait for some minutes until their consumer tries them
 // again. A scan hides the messages that it has fetched from everybody else, so two scans of one queue would each miss
-// some. All readers in a process therefore share one Holds, which has a lock for each queue. It is safe for concurrent
-// use.
+// some. The pages, replays and counts of a process therefore share one Holds, which has a lock for each queue. It is
+// safe for concurrent use.
 type Holds struct {
 	Driver broker.Sifter
 	Swept  bool // a running consumer takes its held messages for a moment at intervals, as on RabbitMQ
@@ -34,8 +34,9 @@ var sharedHolds = struct {
 	byDriver map[broker.Sifter]weak.Pointer[Holds]
 }{byDriver: map[broker.Sifter]weak.Pointer[Holds]{}}
 
-// HoldsOf returns the same Holds to all callers with the same driver, which must not be wrapped. A program configures
-// the failure store's server and the console separately, so the driver is all that those have in common.
+// HoldsOf returns the same Holds to all callers with the same driver, which must be comparable, and not wrapped. A
+// program configures the failure store's server and the console separately, so the driver is all that those have in
+// common.
 func HoldsOf(driver broker.Sifter) *Holds {
 	sweeper, can := driver.(interface{ SweepsHolds() bool })
 	h := &Holds{Driver: driver, Swept: can && sweeper.SweepsHolds()}

@@ -22,9 +22,9 @@ func Command(t testing.TB) string {
 }
 
 // BuildCommand is [Command] for a TestMain.
-func BuildCommand() (string, error) { return command() }
+func BuildCommand() (string, error) { return buildCommandOnce() }
 
-var command = sync.OnceValues(func() (string, error) { return BuildTool("github.com/holdfast-mq/holdfast/cmd/holdfast") })
+var buildCommandOnce = sync.OnceValues(func() (string, error) { return BuildTool("github.com/holdfast-mq/holdfast/cmd/holdfast") })
 
 // startDir is the package's folder. It is read before any test can change the working directory.
 var startDir, _ = os.Getwd()

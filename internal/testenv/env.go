@@ -49,7 +49,7 @@ func readEnvAbove(dir string) (map[string]string, error) {
 		return nil, nil
 	}
 	content, err := os.ReadFile(filepath.Join(root, envFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) { // it was removed since findUp saw it
 		return nil, nil
 	}
 	if err != nil {

@@ -156,29 +156,29 @@ func findKafka(t testing.TB, name string) (k Kafka, reason string) {
 func (k Kafka) Kill(t testing.TB) {
 	t.Helper()
 	t.Cleanup(func() { k.Start(t) })
-	k.service(t, "kill")
+	k.runServicesScript(t, "kill")
 }
 
 // Start starts the broker after Kill, on its ports and with its data, and returns when it is ready.
 func (k Kafka) Start(t testing.TB) {
 	t.Helper()
-	k.service(t, "start")
+	k.runServicesScript(t, "start")
 }
 
 // Restart stops the broker gracefully, starts it again and returns when it is ready.
 func (k Kafka) Restart(t testing.TB) {
 	t.Helper()
-	k.service(t, "restart")
+	k.runServicesScript(t, "restart")
 }
 
 // Ctl runs a class of org.apache.kafka.tools, such as TopicCommand, against the broker, and returns what it printed.
 func (k Kafka) Ctl(t testing.TB, tool string, args ...string) string {
 	t.Helper()
-	return k.service(t, "ctl", append([]string{tool}, args...)...)
+	return k.runServicesScript(t, "ctl", append([]string{tool}, args...)...)
 }
 
-// service runs one verb of scripts/services on this broker, and returns what it printed.
-func (k Kafka) service(t testing.TB, verb string, args ...string) string {
+// runServicesScript runs one verb of scripts/services on this broker, and returns what it printed.
+func (k Kafka) runServicesScript(t testing.TB, verb string, args ...string) string {
 	t.Helper()
 	if k.services == "" {
 		Skip(t, k.Name, "not run by scripts/services, so it cannot be told to "+verb)

@@ -15,9 +15,9 @@ type PostgresNode struct {
 	// Address changes with each start.
 	Address string
 
-	t        testing.TB
-	programs string // the folder with PostgreSQL's binaries
-	home     string // the folder with the server's data and log
+	t      testing.TB
+	binDir string // the folder with PostgreSQL's binaries
+	home   string // the folder with the server's data and log
 }
 
 // StartPostgresNode makes and starts a server. It is removed when the test ends.
@@ -33,10 +33,10 @@ func StartPostgresNode(t testing.TB) *PostgresNode {
 // PostgresProgram returns the path of a program such as psql, which need not be in PATH. Without it, the test is skipped.
 func PostgresProgram(t testing.TB, name string) string {
 	t.Helper()
-	return filepath.Join(postgresPrograms(t), name)
+	return filepath.Join(postgresBinDir(t), name)
 }
 
-func postgresPrograms(t testing.TB) string {
+func postgresBinDir(t testing.TB) string {
 	t.Helper()
 	folder, err := exec.Command(script(t, "postgres"), "programs").Output()
 	if err != nil {
@@ -48,7 +48,8 @@ func postgresPrograms(t testing.TB) string {
 func newPostgresNode(t testing.TB) *PostgresNode {
 	t.Helper()
 	// The server may run as another user (see command), who cannot enter t.TempDir. So that user creates the folder.
-	n := &PostgresNode{t: t, programs: postgresPrograms(t), home: os.TempDir()}
+	// Until it exists, commands run in the system's temporary folder.
+	n := &PostgresNode{t: t, binDir: postgresBinDir(t), home: os.TempDir()}
 	n.home = n.run("mktemp", "-d", filepath.Join(n.home, "holdfast-postgres-XXXXXXXX"))
 	t.Cleanup(func() {
 		_ = n.command("pg_ctl", "stop", "-m", "immediate").Run() // it may have stopped
@@ -67,7 +68,7 @@ func (n *PostgresNode) adminURL(database string) string {
 
 // command prepares a program to run in the node's folder, with a clean environment that points to its data.
 func (n *PostgresNode) command(args ...string) *exec.Cmd {
-	args = append([]string{"env", "-i", "PATH=" + n.programs + ":/usr/bin:/bin", "PGDATA=" + n.dataDir()}, args...)
+	args = append([]string{"env", "-i", "PATH=" + n.binDir + ":/usr/bin:/bin", "PGDATA=" + n.dataDir()}, args...)
 	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
 		const nobody = "65534"
 		args = append([]string{"setpriv", "--reuid=" + nobody, "--regid=" + nobody, "--clear-groups", "--"}, args...)
@@ -136,7 +137,7 @@ func (n *PostgresNode) StartInRecovery(settings ...string) {
 func (n *PostgresNode) StartStandby(address, slot string) *PostgresNode {
 	n.t.Helper()
 	if slot != "" {
-		n.SQL("SELECT pg_create_physical_replication_slot('" + slot + "', true)")
+		n.SQL("SELECT pg_create_physical_replication_slot('" + slot + "', true)") // true reserves the WAL at once
 	}
 	standby := n.Backup()
 	standby.StartInRecovery("primary_conninfo=postgres://admin@"+address, "primary_slot_name="+slot)
@@ -179,7 +180,7 @@ func (n *PostgresNode) Upgrade() *PostgresNode {
 	next := newPostgresNode(n.t)
 	next.initialize()
 	// pg_upgrade needs no free port: it uses sockets in next's folder.
-	next.run("pg_upgrade", "-b", n.programs, "-d", n.dataDir(), "-D", next.dataDir(), "-U", "admin", "--no-sync")
+	next.run("pg_upgrade", "-b", n.binDir, "-d", n.dataDir(), "-D", next.dataDir(), "-U", "admin", "--no-sync")
 	next.Start()
 	return next
 }

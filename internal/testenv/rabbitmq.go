@@ -77,8 +77,8 @@ func Need(t testing.TB, name string) RabbitMQ {
 	if reason == "" {
 		return r
 	}
-	standIn, alsoMissing := findRabbitMQ(t, "rabbitmq4.2")
-	if alsoMissing != "" {
+	standIn, standInReason := findRabbitMQ(t, "rabbitmq4.2")
+	if standInReason != "" {
 		Skip(t, name, reason)
 	}
 	recordNotRun(t, name, "rabbitmq4.2 stood in for it")
@@ -130,7 +130,7 @@ func variablePrefix(name string) string {
 // Ctl runs rabbitmqctl against the broker and returns what it printed. An error of rabbitmqctl fails the test.
 func (r RabbitMQ) Ctl(t testing.TB, args ...string) string {
 	t.Helper()
-	return r.service(t, "ctl", args...)
+	return r.runServicesScript(t, "ctl", args...)
 }
 
 // CtlCommand returns the shell command that runs rabbitmqctl against the broker. Append the arguments.
@@ -146,24 +146,24 @@ func (r RabbitMQ) CtlCommand(t testing.TB) string {
 func (r RabbitMQ) Kill(t testing.TB) {
 	t.Helper()
 	t.Cleanup(func() { r.Start(t) })
-	r.service(t, "kill")
+	r.runServicesScript(t, "kill")
 }
 
 // Start starts the broker after Kill, on its ports and with its data, and returns when it is ready. It does nothing if
 // the broker is running.
 func (r RabbitMQ) Start(t testing.TB) {
 	t.Helper()
-	r.service(t, "start")
+	r.runServicesScript(t, "start")
 }
 
 // Restart stops the broker gracefully, starts it again and returns when it is ready.
 func (r RabbitMQ) Restart(t testing.TB) {
 	t.Helper()
-	r.service(t, "restart")
+	r.runServicesScript(t, "restart")
 }
 
-// service runs one verb of scripts/services on this broker.
-func (r RabbitMQ) service(t testing.TB, verb string, args ...string) string {
+// runServicesScript runs one verb of scripts/services on this broker.
+func (r RabbitMQ) runServicesScript(t testing.TB, verb string, args ...string) string {
 	t.Helper()
 	if r.services == "" {
 		Skip(t, r.Name, "not run by scripts/services, so it cannot be told to "+verb)

@@ -11,11 +11,11 @@ import (
 // follows as a type code, a length and its bytes.
 var amqpValueSection = []byte{0x00, 0x53, 0x77}
 
-// Type codes of AMQP 1.0. The length after such a code has one byte, or four if the code has the bit amqpLong.
+// Type codes of AMQP 1.0. The length after such a code has one byte, or four if the code has the bit amqpLongLengthBit.
 const (
-	amqpBinary = 0xa0
-	amqpString = 0xa1
-	amqpLong   = 0x10
+	amqpBinary        = 0xa0
+	amqpString        = 0xa1
+	amqpLongLengthBit = 0x10
 )
 
 var errAMQPValue = errors.New("it is a value of AMQP 1.0 other than a string or bytes")
@@ -26,10 +26,10 @@ func (b *Body) readAMQPValue() error {
 	if !isValue || len(value) < 2 {
 		return errAMQPValue
 	}
-	kind := value[0] &^ amqpLong
+	kind := value[0] &^ amqpLongLengthBit
 	size := int(value[1])
 	data := value[2:]
-	if value[0]&amqpLong != 0 && len(value) >= 1+4 { // the code, and a length of four bytes
+	if value[0]&amqpLongLengthBit != 0 && len(value) >= 1+4 { // the code, and a length of four bytes
 		size = int(binary.BigEndian.Uint32(value[1:]))
 		data = value[1+4:]
 	}
@@ -38,7 +38,8 @@ func (b *Body) readAMQPValue() error {
 		return errAMQPValue
 	}
 	b.addLayer("AMQP 1.0", data, func(text []byte) ([]byte, error) {
-		codeAndLength := binary.BigEndian.AppendUint32([]byte{kind | amqpLong}, uint32(len(text)))
+		// The long form holds a text of any length.
+		codeAndLength := binary.BigEndian.AppendUint32([]byte{kind | amqpLongLengthBit}, uint32(len(text)))
 		return slices.Concat(amqpValueSection, codeAndLength, text), nil
 	})
 	return nil

@@ -18,13 +18,14 @@ const (
 	avroSingleObjectPrefixBytes = len(avroSingleObject) + 8
 )
 
-// readPrefixed reads a body of the type t. If that fails, it tries again behind a prefix that identifies the schema.
-func (t *avroType) readPrefixed(body []byte) (document, error) {
+// readWithOptionalPrefix reads a body of the type t. If that fails, it tries again behind a prefix that identifies the
+// schema.
+func (t *avroType) readWithOptionalPrefix(body []byte) (document, error) {
 	d, err := t.read(nil, body)
 	switch {
 	case err == nil:
 		return d, nil
-	case len(body) > idPrefixBytes && body[0] == magicID: // a schema registry's id
+	case len(body) > idPrefixBytes && body[0] == magicNumericID: // a schema registry's id
 		return t.read(body[:idPrefixBytes], body[idPrefixBytes:])
 	case len(body) > avroSingleObjectPrefixBytes && bytes.HasPrefix(body, []byte(avroSingleObject)):
 		return t.read(body[:avroSingleObjectPrefixBytes], body[avroSingleObjectPrefixBytes:])
@@ -38,22 +39,22 @@ func (t *avroType) read(prefix, body []byte) (document, error) {
 	r := avroReader{rest: string(body)}
 	tree := r.value(t, 0)
 	if r.err != nil || r.rest != "" {
-		return document{}, cmp.Or(r.err, errMisfit)
+		return document{}, cmp.Or(r.err, errSchemaMismatch)
 	}
 	write := func(edited *Value) ([]byte, error) {
 		w := avroWriter{out: bytes.Clone(prefix)}
 		err := w.value(t, tree, edited, 0)
 		return w.out, err
 	}
-	return document{tree: tree, write: write, unreadable: r.unreadable}, nil
+	return document{tree: tree, write: write, hasUnreadable: r.hasUnreadable}, nil
 }
 
 // avroReader reads one value after another. It keeps its first error in err, and after that its results mean nothing.
 type avroReader struct {
 	valueCounter
-	rest       string // the bytes that are not read yet
-	err        error
-	unreadable bool // a value is of the kind Unreadable
+	rest          string // the bytes that are not read yet
+	err           error
+	hasUnreadable bool // a value is of the kind Unreadable
 
 	// textBytes is the size of all texts so far. It needs a limit of its own, because a decimal of one byte may be
 	// printed with a thousand places.
@@ -64,7 +65,7 @@ type avroReader struct {
 // error.
 func (r *avroReader) require(ok bool) bool {
 	if !ok {
-		r.err = cmp.Or(r.err, errMisfit)
+		r.err = cmp.Or(r.err, errSchemaMismatch)
 	}
 	return r.err == nil
 }
@@ -102,7 +103,7 @@ func (r *avroReader) index(count int) (int64, bool) {
 }
 
 func (r *avroReader) value(t *avroType, depth int) *Value {
-	r.err = cmp.Or(r.err, r.count(depth))
+	r.err = cmp.Or(r.err, r.countValue(depth))
 	if r.textBytes > maxDecodedBytes {
 		r.err = errTooLong
 	}
@@ -116,18 +117,18 @@ func (r *avroReader) value(t *avroType, depth int) *Value {
 	if r.err != nil {
 		return nullValue()
 	}
-	start := r.rest
-	v := r.nonUnion(t, depth)
-	v.raw = start[:len(start)-len(r.rest)]
+	restBefore := r.rest
+	v := r.nonUnionValue(t, depth)
+	v.raw = restBefore[:len(restBefore)-len(r.rest)]
 	if v.Kind != Null {
 		v.Branch = branch
 	}
 	r.textBytes += len(v.Text)
-	r.unreadable = r.unreadable || v.Kind == Unreadable
+	r.hasUnreadable = r.hasUnreadable || v.Kind == Unreadable
 	return v
 }
 
-func (r *avroReader) nonUnion(t *avroType, depth int) *Value {
+func (r *avroReader) nonUnionValue(t *avroType, depth int) *Value {
 	switch t.kind {
 	case "record":
 		v := &Value{Kind: Object}
@@ -159,7 +160,7 @@ func (r *avroReader) scalar(t *avroType) *Value {
 	case "double":
 		return floatValue(math.Float64frombits(r.littleEndian(8)), 64)
 	case "string":
-		return stringValue(validText(r.sized()))
+		return stringValue(replaceInvalidUTF8(r.sized()))
 	case "bytes":
 		return t.bytesValue(r.sized())
 	case "fixed":
@@ -173,8 +174,8 @@ func (r *avroReader) scalar(t *avroType) *Value {
 	return nullValue()
 }
 
-// validText replaces invalid UTF-8 with U+FFFD, as Java does when it reads a string.
-func validText(text string) string {
+// replaceInvalidUTF8 replaces invalid UTF-8 with U+FFFD, as Java does when it reads a string.
+func replaceInvalidUTF8(text string) string {
 	if utf8.ValidString(text) {
 		return text
 	}

@@ -77,9 +77,9 @@ func (a avroTime) parse(text string) (int64, error) {
 // parsed back, as in the year 50000.
 func (t *avroType) integerValue(n int64) *Value {
 	v := intValue(n)
-	if a, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime {
-		text := a.timeOf(n).Format(a.layout)
-		if again, err := a.parse(text); err == nil && again == n {
+	if timeType, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime {
+		text := timeType.timeOf(n).Format(timeType.layout)
+		if again, err := timeType.parse(text); err == nil && again == n {
 			*v = Value{Kind: String, Text: text, Encoded: v.Text}
 		}
 	}
@@ -88,8 +88,8 @@ func (t *avroType) integerValue(n int64) *Value {
 
 // integerOf is the reverse of integerValue. A time may be given as its text or as its number.
 func (t *avroType) integerOf(v *Value) (int64, error) {
-	if a, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime && v.Kind != Number {
-		return a.parse(v.Text)
+	if timeType, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime && v.Kind != Number {
+		return timeType.parse(v.Text)
 	}
 	if err := v.mustBe(Number); err != nil {
 		return 0, err

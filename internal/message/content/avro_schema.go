@@ -33,7 +33,7 @@ func parseAvro(text []byte) (schema, error) {
 		return schema{}, err
 	}
 	name, _, _ := dlqformat.JSONMember([]byte(codec.CanonicalSchema()), "name")
-	return schema{format: "Avro", name: name, read: avroNames{}.parse(tree, "").readPrefixed}, nil
+	return schema{format: "Avro", name: name, read: avroNames{}.parse(tree, "").readWithOptionalPrefix}, nil
 }
 
 // avroType is one type of a compiled Avro schema.
@@ -88,66 +88,66 @@ func (v *Value) memberInt(name string) int {
 	return n
 }
 
-// parse compiles one type of a schema that goavro has accepted. s is its JSON: an object defines a type, a list is a
+// parse compiles one type of a schema that goavro has accepted. node is its JSON: an object defines a type, a list is a
 // union, and a string names a type. namespace is that of the enclosing definition.
-func (names avroNames) parse(s *Value, namespace string) *avroType {
+func (names avroNames) parse(node *Value, namespace string) *avroType {
 	switch {
-	case s == nil:
+	case node == nil: // a missing member gives a type that no body fits
 		return &avroType{}
-	case s.Kind == Object:
-		return names.parseObject(s, namespace)
-	case s.Kind == List:
+	case node.Kind == Object:
+		return names.parseObject(node, namespace)
+	case node.Kind == List:
 		t := &avroType{kind: "union"}
-		for _, branch := range s.Children {
+		for _, branch := range node.Children {
 			t.branches = append(t.branches, names.parse(branch, namespace))
 		}
 		return t
 	}
-	for _, full := range []string{avroFullName(namespace, s.Text), s.Text} {
+	for _, full := range []string{avroFullName(namespace, node.Text), node.Text} {
 		if t := names[full]; t != nil {
 			return t
 		}
 	}
-	kind, logical, _ := strings.Cut(s.Text, ".") // a primitive type such as "long", or goavro's "long.timestamp-millis"
-	return &avroType{kind: kind, name: s.Text, logical: logical}
+	kind, logical, _ := strings.Cut(node.Text, ".") // a primitive type such as "long", or goavro's "long.timestamp-millis"
+	return &avroType{kind: kind, name: node.Text, logical: logical}
 }
 
-func (names avroNames) parseObject(s *Value, namespace string) *avroType {
-	kind := s.memberText("type")
+func (names avroNames) parseObject(node *Value, namespace string) *avroType {
+	kind := node.memberText("type")
 	t := &avroType{
-		kind: kind, name: kind, logical: s.memberText("logicalType"),
-		size: s.memberInt("size"), scale: s.memberInt("scale"), precision: s.memberInt("precision"),
+		kind: kind, name: kind, logical: node.memberText("logicalType"),
+		size: node.memberInt("size"), scale: node.memberInt("scale"), precision: node.memberInt("precision"),
 	}
 	switch kind {
 	case "array":
-		t.items = names.parse(s.Member("items"), namespace)
+		t.items = names.parse(node.Member("items"), namespace)
 	case "map":
-		t.items = names.parse(s.Member("values"), namespace)
+		t.items = names.parse(node.Member("values"), namespace)
 	case "record", "enum", "fixed":
-		names.define(t, s, namespace)
+		names.define(t, node, namespace)
 	case "int", "long", "bytes", "string":
 		if name := kind + "." + t.logical; slices.Contains(avroLogicalNames, name) {
 			t.name = name
 		}
 	default: // the object only wraps another type, as a field does
-		return names.parse(s.Member("type"), namespace)
+		return names.parse(node.Member("type"), namespace)
 	}
 	return t
 }
 
 // define fills in a record, an enum or a fixed. It registers the name before it parses the fields, since they may refer
 // to the record itself.
-func (names avroNames) define(t *avroType, s *Value, namespace string) {
-	if own := s.memberText("namespace"); own != "" {
-		namespace = own
+func (names avroNames) define(t *avroType, node *Value, namespace string) {
+	if declared := node.memberText("namespace"); declared != "" {
+		namespace = declared
 	}
-	t.name = avroFullName(namespace, s.memberText("name"))
+	t.name = avroFullName(namespace, node.memberText("name"))
 	names[t.name] = t
 	namespace = t.name[:max(0, strings.LastIndex(t.name, "."))] // a name with dots brings its own namespace
-	for _, symbol := range s.Member("symbols").childrenOf(List) {
+	for _, symbol := range node.Member("symbols").childrenOf(List) {
 		t.symbols = append(t.symbols, symbol.Text)
 	}
-	for _, field := range s.Member("fields").childrenOf(List) {
+	for _, field := range node.Member("fields").childrenOf(List) {
 		t.fields = append(t.fields, avroField{field.memberText("name"), names.parse(field, namespace), field.Member("default")})
 	}
 }

@@ -36,7 +36,7 @@ func (w *avroWriter) value(t *avroType, was, now *Value, depth int) error {
 	if t.kind == "union" {
 		return w.union(t, was, now, depth)
 	}
-	if err := w.count(depth); err != nil {
+	if err := w.countValue(depth); err != nil {
 		return err
 	}
 	if unchanged(was, now) {
@@ -65,7 +65,7 @@ func (w *avroWriter) union(t *avroType, was, now *Value, depth int) error {
 	}
 	start := len(w.out)
 	var firstErr error
-	for _, attempt := range t.attempts(was, now) {
+	for _, attempt := range t.branchesToTry(was, now) {
 		w.out = w.out[:start] // drop the output of a failed attempt
 		w.long(attempt.index)
 		branch := t.branches[attempt.index]
@@ -77,7 +77,7 @@ func (w *avroWriter) union(t *avroType, was, now *Value, depth int) error {
 		if err == nil {
 			return nil
 		}
-		if branch.kind != "null" {
+		if branch.kind != "null" { // "it must be null" would hide why the value does not fit the other branches
 			firstErr = cmp.Or(firstErr, err)
 		}
 	}
@@ -107,9 +107,9 @@ type unionAttempt struct {
 	value *Value
 }
 
-// attempts returns the ways to write now as the union t, in the order in which to try them: the former branch, a branch
-// that now names as its only member, and then the others.
-func (t *avroType) attempts(was, now *Value) []unionAttempt {
+// branchesToTry returns the ways to write now as the union t, in the order in which to try them: the former branch, a
+// branch that now names as its only member, and then the others.
+func (t *avroType) branchesToTry(was, now *Value) []unionAttempt {
 	var former, named, others []unionAttempt
 	for i, branch := range t.branches {
 		if inner := now.Member(branch.name); inner != nil && len(now.Children) == 1 {
@@ -223,7 +223,7 @@ func (w *avroWriter) scalar(t *avroType, v *Value) error {
 }
 
 func (w *avroWriter) float(t *avroType, v *Value) error {
-	if err := v.mustBe(Number); err != nil && !v.isNotFinite() {
+	if err := v.mustBe(Number); err != nil && !v.isNaNOrInfinity() { // JSON has NaN and infinity only as strings
 		return err
 	}
 	if t.kind == "float" {

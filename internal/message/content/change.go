@@ -25,8 +25,8 @@ const (
 	Convert Verb = "convert"
 	Move    Verb = "move"
 
-	// insert is the second half of a Move, after a Remove. It adds missing objects, and replaces no value but an empty
-	// one.
+	// insert is the second half of a Move, after a Remove. Unlike Set, it adds the objects that its path lacks, and
+	// overwrites only null or an unset protobuf field.
 	insert Verb = "insert"
 )
 
@@ -63,12 +63,12 @@ func (c Change) Apply(m *broker.Message) ([]byte, error) {
 		return nil, errors.New("its schema is a guess: confirm it in HOLDFAST_SCHEMAS, as FILE#NAME")
 	}
 	body, err := c.applyTo(b)
-	_, refusedByFormat := errors.AsType[*fieldError](err)
-	if refusedByFormat && c.Verb == Set && !c.IsJSON {
+	_, refusedByEncoder := errors.AsType[*fieldError](err)
+	if refusedByEncoder && c.Verb == Set && !c.IsJSON {
 		// A postcode such as 10115 looks like a number, but the schema may want a string.
 		asText := Change{Verb: Set, Path: c.Path, Value: quoted(c.Value), IsJSON: true}
-		if body, err := asText.applyTo(b); err == nil {
-			return body, nil
+		if bodyWithText, textErr := asText.applyTo(b); textErr == nil {
+			return bodyWithText, nil
 		}
 	}
 	return body, err
@@ -80,7 +80,7 @@ func (c Change) applyTo(b Body) ([]byte, error) {
 	if startsAsXML(b.Text) {
 		err = s.changeXML()
 	} else if json.Valid(b.Text) {
-		s.from, s.to = splitMove("."+c.Path, "."+c.Value)
+		s.from, s.to = splitMove("."+c.Path, "."+c.Value) // only a Move reads them
 		err = s.changeJSON(skipSeparators(b.Text, 0), b.BinaryTree(), "."+c.Path, 0)
 	}
 	switch {
@@ -101,8 +101,9 @@ type splicer struct {
 	text, out []byte // the original, and the result so far; out is nil until the first replacement
 	copied    int    // out covers text up to this offset
 
-	// A move needs these.
-	from, to string   // its two paths, without the names with which both begin
+	from, to string // the two paths of a Move, without the names with which both begin
+
+	// A Move in JSON runs a Remove and an insert, and learns from these fields what they have done.
 	removed  []string // the JSON values that were removed
 	replaced int      // the number of replacements
 }
@@ -125,9 +126,10 @@ func (s *splicer) replace(start, end int, with string) error {
 
 func (s *splicer) result() []byte { return append(s.out, s.text[s.copied:]...) }
 
-// newName is called for an object in which path, the rest of the change's path, matches no member. It reports whether
-// the change adds a member there, and under which name. A Set adds the last name of its path, but no missing objects.
-func (c Change) newName(path string) (name string, adds bool) {
+// memberToAdd is called for an object in which path, the rest of the change's path, matches no member. It reports
+// whether the change adds a member there, and under which name. A Set adds the last name of its path, but no missing
+// objects.
+func (c Change) memberToAdd(path string) (name string, adds bool) {
 	return path[1:], c.Verb == Set && !strings.Contains(path[1:], ".")
 }
 
@@ -156,7 +158,7 @@ var kindsByFirstByte = map[byte]Kind{'"': String, '{': Object, '[': List, 't': B
 
 // kindOf returns the kind of the JSON value that begins with this byte.
 func kindOf(first byte) Kind {
-	if first == 'n' {
+	if first == 'n' { // Null is the zero Kind, which the map could not tell from a missing byte
 		return Null
 	}
 	return cmp.Or(kindsByFirstByte[first], Number)

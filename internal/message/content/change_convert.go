@@ -47,7 +47,7 @@ func (s *splicer) convertEntry(e jsonEntry, depth int) error {
 		if err := s.replace(e.valueStart, e.valueStart, ""); err != nil {
 			return err
 		}
-		return s.changeJSON(e.valueStart, e.decoded, "", depth+1)
+		return s.changeJSON(e.valueStart, e.decoded, "", depth+1) // a path without an index leads to every item
 	case String:
 		text = (&jsonReader{rest: text}).text()
 	}

@@ -124,11 +124,11 @@ func (s *splicer) changeJSON(start int, decoded *Value, path string, depth int) 
 
 // matchItems marks the items to which path leads: one if it begins with an index, and otherwise all.
 func matchItems(items []jsonEntry, path string) {
-	byIndex := startsWithIndex.MatchString(path)
+	byIndex := leadingIndexPattern.MatchString(path)
 	for i := range items {
-		rest, named := cutName(path, strconv.Itoa(i))
+		rest, isChosen := cutName(path, strconv.Itoa(i))
 		items[i].rest = rest
-		items[i].matches = named || !byIndex
+		items[i].matches = isChosen || !byIndex
 	}
 }
 
@@ -187,6 +187,7 @@ func (s *splicer) dropEntry(entries []jsonEntry, dropped []bool, i int) error {
 	return s.replace(entries[i].start, entries[i].end, "")
 }
 
+// changeEntry applies the change to an entry that stays, or within it.
 func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	switch {
 	case !e.matches:
@@ -196,8 +197,8 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	case e.rest != "":
 		return s.changeJSON(e.valueStart, e.decoded, e.rest, depth+1)
 	case s.Verb == Move:
-		// moveJSON makes a move at the point where its two paths part. A move gets here if a member whose name has a
-		// dot has led past that point.
+		// moveJSON should have taken over where the two paths diverge. A member with a dot in its name consumes several
+		// steps of the path at once, and has skipped that point.
 		return errNoField
 	case s.Verb == Convert:
 		return s.convertEntry(e, depth)
@@ -206,6 +207,7 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	case s.Verb == Rename:
 		return s.replace(e.start, e.nameEnd, quoted(s.Value))
 	}
+	// The verb is Set, because a Remove has dropped the entry at its path.
 	value, err := s.jsonInPlaceOf(s.text[e.valueStart])
 	if err != nil {
 		return err
@@ -222,7 +224,7 @@ func (s *splicer) addMember(start int, members []jsonEntry, path string) error {
 		}
 		return s.appendMember(start, members, member)
 	}
-	name, adds := s.newName(path)
+	name, adds := s.memberToAdd(path)
 	if !adds {
 		return nil
 	}

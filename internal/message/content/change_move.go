@@ -11,7 +11,7 @@ import (
 // paths share, and makes the move within each value that it reaches. So a move from lines.sku to lines.item.sku happens
 // in each of the lines. Paths have a dot before each name here.
 
-var errSeveral = errors.New("a path leads to several fields: name one item of the list, as in lines.0.sku")
+var errSeveralFields = errors.New("a path leads to several fields: name one item of the list, as in lines.0.sku")
 
 // splitMove drops the names with which both paths begin, so .lines.sku and .lines.item.sku become .sku and .item.sku.
 // It leaves each path at least one name.
@@ -33,7 +33,7 @@ func (s *splicer) movesWithin(kind Kind, path string) bool {
 	if s.Verb != Move || path != s.from {
 		return false
 	}
-	return kind == Object || startsWithIndex.MatchString(path)
+	return kind == Object || leadingIndexPattern.MatchString(path)
 }
 
 // moveJSON makes the move within the value that begins at start. It removes the field from a copy of that value, and
@@ -42,14 +42,14 @@ func (s *splicer) moveJSON(start int, decoded *Value) error {
 	end := endOfValue(s.text, start)
 	remover := &splicer{Change: Change{Verb: Remove}, text: s.text[start:end]}
 	if err := remover.changeJSON(0, decoded, s.from, 0); err != nil || len(remover.removed) == 0 {
-		return err
+		return err // nil if this value lacks the field: another item of a list may have it
 	}
 	inserter := &splicer{Change: Change{Verb: insert, Value: remover.removed[0]}, text: remover.result()}
 	switch err := inserter.changeJSON(0, decoded, s.to, 0); {
 	case err != nil:
 		return err
 	case len(remover.removed) > 1, inserter.replaced > 1:
-		return errSeveral
+		return errSeveralFields
 	case inserter.replaced == 0:
 		return errNoParent
 	}
@@ -78,7 +78,7 @@ func (s *splicer) insertAt(e jsonEntry, depth int) error {
 // lists.
 func nestedMember(path, value string) (string, error) {
 	name, _, more := strings.Cut(path[1:], ".")
-	if name == "*" || startsWithIndex.MatchString(path) {
+	if name == "*" || leadingIndexPattern.MatchString(path) {
 		return "", errNoParent
 	}
 	if !more {
@@ -88,11 +88,13 @@ func nestedMember(path, value string) (string, error) {
 	return quoted(name) + ":{" + inner + "}", err
 }
 
-// descend follows path from n as far as its elements exist. It returns the last of them, and the rest of the path. It
-// does not enter the element skip, which may be nil.
-func (s *splicer) descend(n, skip *xmlNode, path string) (last *xmlNode, rest string, err error) {
+// followElements follows path from n as far as its elements exist. It returns the last of them, and the rest of the
+// path. It does not enter the element skip, which may be nil.
+func (s *splicer) followElements(n, skip *xmlNode, path string) (last *xmlNode, rest string, err error) {
 	name, _, _ := strings.Cut(strings.TrimPrefix(path, "."), ".")
-	found := slices.DeleteFunc(slices.Clone(n.children), func(child *xmlNode) bool { return child == skip || !strings.EqualFold(child.name, name) })
+	found := slices.DeleteFunc(slices.Clone(n.children), func(child *xmlNode) bool {
+		return child == skip || !strings.EqualFold(child.name, name)
+	})
 	if len(found) == 0 {
 		return n, path, nil
 	}
@@ -106,22 +108,22 @@ func (s *splicer) descend(n, skip *xmlNode, path string) (last *xmlNode, rest st
 	}
 	switch next := found[0]; {
 	case len(found) > 1:
-		return nil, "", errSeveral
+		return nil, "", errSeveralFields
 	case next.attribute:
 		return nil, "", errors.New("in XML, only elements can move")
 	case s.declaresNamespace(next):
 		return nil, "", errors.New("an element on the way declares a namespace, so moving the field could change what its names mean")
 	}
-	return s.descend(found[0], skip, path)
+	return s.followElements(found[0], skip, path)
 }
 
 // moveXML makes the move within parent. It does nothing if parent lacks the element.
 func (s *splicer) moveXML(parent *xmlNode) error {
-	moved, rest, err := s.descend(parent, nil, s.from)
+	moved, rest, err := s.followElements(parent, nil, s.from)
 	if err != nil || rest != "" {
 		return err
 	}
-	into, rest, err := s.descend(parent, moved, s.to)
+	into, rest, err := s.followElements(parent, moved, s.to)
 	switch {
 	case err != nil:
 		return err

@@ -82,7 +82,7 @@ func (s *splicer) changeXML() error {
 	}
 	document := &xmlNode{}
 	document.readChildren(XMLDecoder(s.text), s.text)
-	root := document.children[0]
+	root := document.children[0]              // XMLRoot has shown that it exists
 	path, _ := cutName("."+s.Path, root.name) // a path may leave out the root's name
 	switch {
 	case path == "" && (s.Verb == Remove || s.Verb == Move):
@@ -90,7 +90,7 @@ func (s *splicer) changeXML() error {
 	case s.Verb == Convert:
 		return errors.New("the values of XML have no types")
 	}
-	to, _ := cutName("."+s.Value, root.name)
+	to, _ := cutName("."+s.Value, root.name) // only a Move reads from and to
 	s.from, s.to = splitMove(path, to)
 	return s.changeNode(document, root, path)
 }
@@ -98,26 +98,26 @@ func (s *splicer) changeXML() error {
 // changeChildren applies the change to each child of parent to which path leads. If no child has the name, a Set may
 // add an element.
 func (s *splicer) changeChildren(parent *xmlNode, path string) error {
-	found := 0
+	matchesSoFar := 0
 	for _, child := range parent.children {
 		rest, matches := cutName(path, child.name)
 		if !matches {
 			continue
 		}
 		// Children with the same name count as a list, so an index or * may follow the name.
-		rest, chosen := cutExactName(rest, strconv.Itoa(found))
-		found++
-		if !chosen && startsWithIndex.MatchString(rest) { // the index of another child
+		rest, chosen := cutExactName(rest, strconv.Itoa(matchesSoFar))
+		matchesSoFar++
+		if !chosen && leadingIndexPattern.MatchString(rest) { // the index of another child
 			continue
 		}
-		if strings.HasPrefix(rest, ".*") && parent.countUpToTwo(child.name) > 1 {
+		if strings.HasPrefix(rest, ".*") && parent.countUpToTwo(child.name) > 1 { // after a single child, * means a member
 			rest, _ = cutExactName(rest, "*")
 		}
 		if err := s.changeNode(parent, child, rest); err != nil {
 			return err
 		}
 	}
-	if name, adds := s.newName(path); adds && found == 0 && !parent.attribute {
+	if name, adds := s.memberToAdd(path); adds && matchesSoFar == 0 && !parent.attribute {
 		return s.addElement(parent, name)
 	}
 	return nil
@@ -152,7 +152,7 @@ func (s *splicer) changeNode(parent, n *xmlNode, path string) error {
 		return s.replace(n.start, n.end, "")
 	case s.Verb == Rename:
 		return s.renameNode(parent, n)
-	case n.hasElements():
+	case n.hasElements(): // from here on, the verb is Set
 		return ErrObject
 	}
 	text, err := s.xmlText()
@@ -238,7 +238,7 @@ func (c Change) xmlText() (string, error) {
 		if kind := kindOf(text[0]); kind == Null || kind == List || kind == Object {
 			return "", errors.New("in XML, a field can only be set to a text")
 		}
-		_ = json.Unmarshal([]byte(c.Value), &text) // a number stays as it is written
+		_ = json.Unmarshal([]byte(c.Value), &text) // unquotes a string; a number or a bool fails, and stays as written
 	}
 	if hasControlChars([]byte(text)) {
 		return "", errors.New("XML cannot hold control characters")

@@ -45,18 +45,18 @@ func fromUTF16(text []byte, order binary.ByteOrder) []byte {
 	return []byte(string(utf16.Decode(units)))
 }
 
-// checkCharset returns an error if an edited body is not in the declared charset, although the original was. Otherwise
-// it returns the body in a form whose JSON syntax can be checked, which for UTF-16 means as UTF-8.
-func checkCharset(charset string, body, original []byte) ([]byte, error) {
-	if m := xmlCharset.FindSubmatch(body); m != nil && charset == "" {
-		charset = strings.ToLower(string(m[1]))
+// checkAndDecodeCharset returns an error if an edited body is not in the declared charset, although the original was.
+// Otherwise it returns the body in a form whose JSON syntax can be checked, which for UTF-16 means as UTF-8.
+func checkAndDecodeCharset(charset string, body, original []byte) ([]byte, error) {
+	if declaration := xmlCharset.FindSubmatch(body); declaration != nil && charset == "" {
+		charset = strings.ToLower(string(declaration[1]))
 	}
-	name := strings.NewReplacer("-", "", "_", "").Replace(charset)
-	switch fits := inCharset(name, body); {
-	case !fits && inCharset(name, original): // if the original does not fit either, the declared charset is wrong
+	normalized := strings.NewReplacer("-", "", "_", "").Replace(charset)
+	switch fits := inCharset(normalized, body); {
+	case !fits && inCharset(normalized, original): // if the original does not fit either, the declared charset is wrong
 		return nil, fmt.Errorf("the message is labelled %.60q, but the edited body has another charset: convert it first, and give that file with --body", charset)
-	case fits && strings.HasPrefix(name, "utf16"):
-		return bytes.TrimPrefix(fromUTF16(body, utf16Order(name, body)), bomUTF8), nil
+	case fits && strings.HasPrefix(normalized, "utf16"):
+		return bytes.TrimPrefix(fromUTF16(body, utf16Order(normalized, body)), bomUTF8), nil
 	case hasBOM(original):
 		// Many parsers refuse a byte order mark, so it is overlooked only if the original has one too. Otherwise it
 		// stays in the result, and CheckJSON reports it.
@@ -66,7 +66,7 @@ func checkCharset(charset string, body, original []byte) ([]byte, error) {
 }
 
 // utf16Order returns the byte order that the charset's name gives. If it gives none, the body's byte order mark
-// decides, or else its first character, whose high byte is zero if it is ASCII.
+// decides, or else its first character, whose high byte is zero if it is ASCII. body must not be empty.
 func utf16Order(name string, body []byte) binary.ByteOrder {
 	looksBigEndian := bytes.HasPrefix(body, bomUTF16BE) || body[0] == 0
 	if name == "utf16be" || name == "utf16" && looksBigEndian {
@@ -84,7 +84,7 @@ func inCharset(name string, body []byte) bool {
 	case strings.HasPrefix(name, "utf8"):
 		return utf8.Valid(body)
 	case strings.HasPrefix(name, "utf16"), strings.HasPrefix(name, "utf32"):
-		return len(body)%2 == 0 && !isPlainText(body)
+		return len(body)%2 == 0 && !isPlainText(body) // each ASCII character has a zero byte, which plain text lacks
 	case strings.HasSuffix(name, "ascii"):
 		return ascii
 	}

@@ -26,14 +26,14 @@ var magicBytes = map[string]string{"zstd": "\x28\xb5\x2f\xfd", "xz": "\xfd7zXZ",
 func unpackForCheck(encoding string, body, original []byte) (plain []byte, readable bool, err error) {
 	errNotEncoded := fmt.Errorf("the message is labelled %.60q, but the edited body is not encoded that way, so its consumer could not read it: "+
 		"encode it first, and give that file with --body", encoding)
-	r, err := standardDecoder(encoding, body)
+	unpacker, err := stdlibUnpacker(encoding, body)
 	switch {
 	case encoding == "":
 		return body, true, nil
 	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])): // without magic bytes, any start will do
 		return nil, false, errNotEncoded
-	case r != nil:
-		if plain, err = io.ReadAll(io.LimitReader(r, maxDecodedBytes)); err != nil {
+	case unpacker != nil:
+		if plain, err = io.ReadAll(io.LimitReader(unpacker, maxDecodedBytes)); err != nil {
 			return nil, false, errNotEncoded
 		}
 		isComplete := len(plain) < maxDecodedBytes
@@ -45,11 +45,11 @@ func unpackForCheck(encoding string, body, original []byte) (plain []byte, reada
 		// The encoding is a binary one that is not unpacked here, such as snappy. Plain text cannot be its output.
 		return nil, false, errNotEncoded
 	}
-	return nil, false, nil
+	return nil, false, nil // the body is binary, so it may well be in that encoding
 }
 
-// standardDecoder returns a reader of the unpacked body, or nil if the standard library cannot read this encoding.
-func standardDecoder(encoding string, body []byte) (r io.Reader, err error) {
+// stdlibUnpacker returns a reader of the unpacked body, or nil if the standard library cannot read this encoding.
+func stdlibUnpacker(encoding string, body []byte) (r io.Reader, err error) {
 	in := bytes.NewReader(body)
 	switch encoding {
 	case "gzip":

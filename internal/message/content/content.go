@@ -31,12 +31,12 @@ type declaredFormat struct {
 }
 
 var (
-	charsetName = regexp.MustCompile(`^(utf|iso-?8859|latin|windows-|cp125|(us-)?ascii)`)
-	// noEncoding matches the content encodings that mean that the body is not encoded.
-	noEncoding = regexp.MustCompile(`^(identity|none|binary|[78]-?bit|false)$`)
-	// jsonLines matches the media types of several JSON values in a row, which together are not valid JSON.
-	jsonLines    = regexp.MustCompile(`ndjson|jsonl|json-seq`)
-	binaryFormat = regexp.MustCompile(`(protobuf|msgpack|cbor|avro/binary|java-serialized-object|python-serialize)$`)
+	charsetPattern = regexp.MustCompile(`^(utf|iso-?8859|latin|windows-|cp125|(us-)?ascii)`)
+	// notEncodedPattern matches the content encodings that mean that the body is not encoded.
+	notEncodedPattern = regexp.MustCompile(`^(identity|none|binary|[78]-?bit|false)$`)
+	// jsonLinesPattern matches the media types of several JSON values in a row, which together are not valid JSON.
+	jsonLinesPattern  = regexp.MustCompile(`ndjson|jsonl|json-seq`)
+	binaryTypePattern = regexp.MustCompile(`(protobuf|msgpack|cbor|avro/binary|java-serialized-object|python-serialize)$`)
 )
 
 func declaredFormatOf(m *broker.Message) (format declaredFormat) {
@@ -51,9 +51,9 @@ func declaredFormatOf(m *broker.Message) (format declaredFormat) {
 	}
 	// The content encoding may also name a charset: Spring writes "gzip:UTF-8" or "gzip, UTF-8".
 	for name := range strings.FieldsFuncSeq(encodings, func(r rune) bool { return strings.ContainsRune(", :", r) }) {
-		if charsetName.MatchString(name) {
+		if charsetPattern.MatchString(name) {
 			format.charset = cmp.Or(format.charset, name)
-		} else if !noEncoding.MatchString(name) {
+		} else if !notEncodedPattern.MatchString(name) {
 			format.encodings = strings.TrimSpace(format.encodings + " " + strings.TrimPrefix(name, "x-"))
 		}
 	}
@@ -82,14 +82,14 @@ func Check(original, edited *broker.Message) error {
 	}
 	body, readable, err := unpackForCheck(format.encodings, edited.Body, original.Body)
 	if !readable {
-		return err
+		return err // nil if the encoding may be right, but the content cannot be checked
 	}
-	if isPrefixedJSON(body) {
+	if isPrefixedJSON(body) { // valid JSON behind a schema id, which would fail the check for JSON below
 		return nil
 	}
 	// Ignore an error here, because a broken original may be the reason for the edit.
 	originalBody, _, _ := unpackForCheck(originalFormat.encodings, original.Body, original.Body)
-	if binaryFormat.MatchString(format.mediaType) {
+	if binaryTypePattern.MatchString(format.mediaType) {
 		// A binary format is not validated. This only catches an edit that was left as JSON.
 		isJSONContainer := json.Valid(body) && bytes.ContainsAny(body, "{[")
 		if isJSONContainer && !json.Valid(originalBody) {
@@ -97,11 +97,11 @@ func Check(original, edited *broker.Message) error {
 		}
 		return nil
 	}
-	body, err = checkCharset(format.charset, body, originalBody)
+	body, err = checkAndDecodeCharset(format.charset, body, originalBody)
 	if err != nil {
 		return err
 	}
-	if strings.Contains(format.mediaType, "json") && !jsonLines.MatchString(format.mediaType) {
+	if strings.Contains(format.mediaType, "json") && !jsonLinesPattern.MatchString(format.mediaType) {
 		return CheckJSON(body)
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxDepth limits how deeply lists and objects may be nested. Reading JSON is exempt, but changing it is not.
+	// maxDepth limits how deeply lists and objects may be nested. Deeper JSON can still be read, but not changed.
 	maxDepth = 64
 	// maxEnvelopes limits how many envelopes, such as that of SNS, may lie within each other.
 	maxEnvelopes = 6
@@ -65,12 +65,12 @@ func Decode(m *broker.Message) Body { return decode(m, maxEnvelopes) }
 
 func decode(m *broker.Message, envelopesLeft int) Body {
 	b := Body{Text: m.Body, brokerName: m.Broker}
-	// Some libraries store a failed message as a JSON string in Base64. json.Marshal writes bytes in that form.
+	// Some libraries store a failed message as a JSON string in Base64. json.Marshal of a []byte restores that form.
 	if payload, encoded := dlqformat.Base64Payload(dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}); encoded {
 		b.addLayer("Base64", payload, func(text []byte) ([]byte, error) { return json.Marshal(text) })
 	}
 	isPlainJSON := startsAsJSON(b.Text) && utf8.Valid(b.Text)
-	if !isPlainJSON {
+	if !isPlainJSON { // a JSON object in UTF-8 is taken as it is, whatever the message declares
 		format := declaredFormatOf(m)
 		b.labelledJSON = strings.Contains(format.mediaType, "json")
 		b.Problem = b.decompress(format.encodings)
@@ -104,8 +104,9 @@ func (b *Body) decodeFormat(m *broker.Message, format declaredFormat) error {
 			return err
 		}
 	}
-	// If nothing can read a body that seems to begin with a schema id, the failed lookup of that id says most.
-	decoded, lookupErr := b.readFramed(m)
+	// A body may only seem to begin with a schema id, so a failed lookup does not end the search. If the other formats
+	// fail too, the lookup's error is the more useful one.
+	decoded, lookupErr := b.readBySchemaID(m)
 	if decoded {
 		return nil
 	}
@@ -132,7 +133,7 @@ func (b *Body) decodeUnprefixed(m *broker.Message, format declaredFormat) error 
 	if readDeclared != nil {
 		return readDeclared()
 	}
-	if len(b.Text) > 1 && isMsgpackMap(b.Text[0]) {
+	if len(b.Text) > 1 && isMsgpackMapCode(b.Text[0]) {
 		if err := b.readMsgpack(); err == nil {
 			return nil
 		}
@@ -140,7 +141,7 @@ func (b *Body) decodeUnprefixed(m *broker.Message, format declaredFormat) error 
 	if err := b.readWithSchema(m, anyFormat); err == nil {
 		return nil
 	}
-	if bytes.HasPrefix(b.Text, []byte{magicID, 0}) { // the high byte of a schema id is usually zero
+	if bytes.HasPrefix(b.Text, []byte{magicNumericID, 0}) { // the high byte of a schema id is usually zero
 		return errors.New("its format is unknown: if it begins with a schema id, set HOLDFAST_SCHEMA_REGISTRY or HOLDFAST_SCHEMAS")
 	}
 	return errors.New("its format is unknown")
@@ -166,10 +167,11 @@ func (b *Body) binaryReader(m *broker.Message, mediaType string) func() error {
 }
 
 // decodeCharset converts Text to UTF-8 from the charset with this name. A byte order mark overrides the name, and an
-// XML declaration supplies a missing one. Text stays as it is unless converting it back gives the same bytes.
+// XML declaration supplies a missing one. The conversion is kept only if converting back gives the same bytes. Text
+// must not be empty.
 func (b *Body) decodeCharset(name string) {
 	var bom []byte
-	switch declared := xmlCharset.FindSubmatch(b.Text); {
+	switch xmlDeclaration := xmlCharset.FindSubmatch(b.Text); {
 	case bytes.HasPrefix(b.Text, bomUTF8):
 		name = "utf-8"
 		bom = bomUTF8
@@ -183,8 +185,8 @@ func (b *Body) decodeCharset(name string) {
 		return
 	case name == "utf-16" && b.Text[0] == 0: // an ASCII character, with its high byte first
 		name = "utf-16be"
-	case name == "" && declared != nil:
-		name = string(declared[1])
+	case name == "" && xmlDeclaration != nil:
+		name = string(xmlDeclaration[1])
 	}
 	charset, err := htmlindex.Get(strings.Replace(name, "latin-", "latin", 1)) // the index knows latin1, but not latin-1
 	if err != nil {

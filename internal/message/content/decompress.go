@@ -22,8 +22,8 @@ const gzipMagic = "\x1f\x8b\x08"
 var zlibHeaders = []string{"x\x01", "x\x9c", "x\xda", "x^"}
 
 // compressionOf returns the name of a body's compression, or "" if it has none that [Decode] can unpack. It goes by the
-// first bytes, because label, the declared content encoding, is often missing.
-func compressionOf(body []byte, label string) string {
+// first bytes, because the declared content encoding is often missing.
+func compressionOf(body []byte, declared string) string {
 	starts := func(prefix string) bool { return bytes.HasPrefix(body, []byte(prefix)) }
 	switch {
 	case starts(gzipMagic):
@@ -32,14 +32,14 @@ func compressionOf(body []byte, label string) string {
 		return "zstd"
 	case slices.ContainsFunc(zlibHeaders, starts) && !isPlainText(body): // a text may begin with "x^" too
 		return "zlib"
-	case label == "deflate" && !isPlainText(body): // raw deflate has no header
-		return label
+	case declared == "deflate" && !isPlainText(body): // raw deflate has no header
+		return declared
 	}
 	return ""
 }
 
-func (b *Body) decompress(label string) error {
-	name := compressionOf(b.Text, label)
+func (b *Body) decompress(declared string) error {
+	name := compressionOf(b.Text, declared)
 	if name == "" {
 		return nil
 	}
@@ -60,7 +60,7 @@ func unpack(name string, body []byte) ([]byte, error) {
 		defer r.Close()
 		return inputfile.ReadAll(r, maxDecodedBytes)
 	}
-	r, err := standardDecoder(name, body)
+	r, err := stdlibUnpacker(name, body)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 
 // This file has what Avro, protobuf and MessagePack share. A body in such a format is shown and edited as JSON. To
 // encode the edit, the format's writer compares each value before the edit (was) with the value after it (now), and
-// copies the original bytes of those that are unchanged. So these keep even what JSON cannot express.
+// copies the original bytes of those that are unchanged. An unchanged value thus keeps even what JSON cannot express.
 
 // document is a decoded body in a binary format.
 type document struct {
@@ -16,12 +16,12 @@ type document struct {
 	// write encodes an edited tree. It is nil if the body cannot be edited.
 	write func(edited *Value) ([]byte, error)
 
-	unreadable bool // a field is of the kind Unreadable
-	unnamed    bool // the body has a field that the schema lacks
-	damaged    bool // a field contradicts the schema
+	hasUnreadable   bool // a field is of the kind Unreadable
+	hasUnknownField bool // the body has a field that the schema lacks
+	hasDamagedField bool // a field contradicts the schema
 }
 
-var errMisfit = errors.New("it does not fit its schema")
+var errSchemaMismatch = errors.New("it does not fit its schema")
 
 // addDocument records the binary format as a layer with this name, and continues with the JSON of d's tree.
 func (b *Body) addDocument(name string, d document) error {
@@ -31,7 +31,7 @@ func (b *Body) addDocument(name string, d document) error {
 		return errTooLong
 	}
 	b.SetTree(d.tree)
-	if d.unreadable {
+	if d.hasUnreadable {
 		b.FieldProblem = errors.New("one of its fields is damaged, or has a type without a schema")
 	}
 	if d.write == nil {
@@ -119,14 +119,14 @@ func formerItems(was, now []*Value) []*Value {
 	}
 
 	// Each other item is taken for an edit of the most similar one that is left.
-	left := slices.DeleteFunc(slices.Clone(was), func(item *Value) bool { return taken[item] })
+	unpaired := slices.DeleteFunc(slices.Clone(was), func(item *Value) bool { return taken[item] })
 	for i, item := range now {
-		if former[i] == nil && len(left) > 0 {
-			best := mostSimilar(left, item)
-			former[i] = left[best]
-			// Remove left[best]. It is near the front, so shift the few items before it, and not the many after it.
-			copy(left[1:], left[:best])
-			left = left[1:]
+		if former[i] == nil && len(unpaired) > 0 {
+			best := mostSimilar(unpaired, item)
+			former[i] = unpaired[best]
+			// Remove unpaired[best]. It is near the front, so shift the few items before it, and not the many after it.
+			copy(unpaired[1:], unpaired[:best])
+			unpaired = unpaired[1:]
 		}
 	}
 	return former
@@ -137,7 +137,7 @@ func formerItems(was, now []*Value) []*Value {
 func mostSimilar(candidates []*Value, item *Value) (best int) {
 	const maxCompared = 16
 	members := item.membersByName()
-	most := 0
+	mostShared := 0
 	for i, candidate := range candidates[:min(len(candidates), maxCompared)] {
 		shared := 0
 		for _, member := range candidate.childrenOf(Object) {
@@ -145,9 +145,9 @@ func mostSimilar(candidates []*Value, item *Value) (best int) {
 				shared++
 			}
 		}
-		if shared > most {
+		if shared > mostShared {
 			best = i
-			most = shared
+			mostShared = shared
 		}
 	}
 	return best

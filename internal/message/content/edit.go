@@ -47,7 +47,8 @@ func CheckEncoded(m *broker.Message, body []byte, headers map[string]any) error 
 	if original.isUndecodedBinary(m) {
 		return original.encodingError()
 	}
-	// A JSON envelope around a binary payload has a tree too, but may be replaced with JSON.
+	// Decode sets tree if it has read a binary format. That format may also lie within a JSON envelope, and such a body
+	// may be replaced with JSON.
 	wasBinary := original.tree != nil && !looksLikeJSONOrXML(m.Body)
 	if wasBinary && Decode(Edited(m, body, headers)).tree == nil {
 		return fmt.Errorf("the edited body is text, but the original is %s: give it as UTF-8, or encode it first", original.Form())
@@ -74,7 +75,7 @@ func (b Body) isUndecodedBinary(m *broker.Message) bool {
 	case len(framesOf(m, b.Text)) > 0, b.binaryReader(m, mediaType) != nil:
 		return true
 	}
-	return hasControlChars(b.Text) && !startsAsJSON(b.Text)
+	return hasControlChars(b.Text) && !startsAsJSON(b.Text) // JSON with a control character is a broken text
 }
 
 func (b Body) encodingError() error {

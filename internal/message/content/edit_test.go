@@ -39,7 +39,7 @@ func FuzzJSONTree(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if want, _ := marshal(jsonTree(text)); !bytes.Equal(tree.appendJSON(nil, true), want) {
+		if want, _ := marshalWithoutHTMLEscapes(decodeGenericJSON(text)); !bytes.Equal(tree.appendJSON(nil, true), want) {
 			t.Errorf("it reads as %s, not %s", tree, want)
 		}
 	})

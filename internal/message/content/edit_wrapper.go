@@ -11,8 +11,8 @@ import (
 // CheckWrapper refuses a new body for m if a replay would not send what the edit shows, such as a change to the wrapper
 // outside its payload. See [dlqformat.CheckEdit].
 func CheckWrapper(m *broker.Stored, body []byte) error {
-	// The failure headers have a Reason if Holdfast has parked the message. It is then no wrapper: it has the body that
-	// its consumer got.
+	// Capture, the failure headers, has a Reason if Holdfast itself has parked the message for an operator. It is then
+	// no wrapper: it has the body that its consumer got.
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return nil
 	}

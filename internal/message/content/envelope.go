@@ -49,17 +49,17 @@ func (b *Body) openEnvelope(envelopesLeft int) error {
 // or is only a JSON string. If such a payload is in Base64, open returns an error, because the payload then stays
 // unreadable.
 func (e envelope) open(b *Body, envelopesLeft int) (opened bool, err error) {
-	text, start, end := dlqformat.JSONMember(b.Text, e.member)
-	if text == "" {
+	payloadText, start, end := dlqformat.JSONMember(b.Text, e.member)
+	if payloadText == "" {
 		return false, nil
 	}
 	if envelopesLeft == 0 {
 		return false, errors.New("it has too many envelopes")
 	}
-	payload := &broker.Message{Body: []byte(text), Broker: b.brokerName}
+	payload := &broker.Message{Body: []byte(payloadText), Broker: b.brokerName}
 	if e.base64 {
 		payload.ContentType, _, _ = dlqformat.JSONMember(b.Text, e.typeMember)
-		if payload.Body, err = base64.StdEncoding.DecodeString(text); err != nil {
+		if payload.Body, err = base64.StdEncoding.DecodeString(payloadText); err != nil {
 			return false, err
 		}
 	}
@@ -71,9 +71,9 @@ func (e envelope) open(b *Body, envelopesLeft int) (opened bool, err error) {
 		}
 		return false, err
 	}
-	outer := *b
+	outer := *b // the envelope alone, before its payload is joined in
 	joined := slices.Concat(b.Text[:start], inner.Text, b.Text[end:])
-	b.addLayer(e.name, joined, func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
+	b.addLayer(e.name, joined, func(payloadText []byte) ([]byte, error) { return e.wrap(payloadText, inner) })
 	b.Guessed = b.Guessed || inner.Guessed
 	b.FieldProblem = cmp.Or(b.FieldProblem, inner.FieldProblem)
 	err = e.joinTrees(b, outer, inner)
@@ -114,6 +114,6 @@ func (e envelope) wrap(text []byte, inner Body) ([]byte, error) {
 	if e.base64 {
 		payload = base64.StdEncoding.AppendEncode(nil, payload)
 	}
-	quoted, err := marshal(string(payload))
+	quoted, err := marshalWithoutHTMLEscapes(string(payload))
 	return slices.Concat(text[:start], quoted, text[end:]), err
 }

@@ -25,13 +25,13 @@ import (
 type msgpackReader struct {
 	valueCounter
 	*msgpack.Decoder
-	data       string            // the whole body
-	in         *strings.Reader   // the Decoder's position in data
-	keys       map[*Value]string // for each member whose key is not a UTF-8 string, the key's original bytes
-	unreadable bool              // a value is of the kind Unreadable
+	data          string            // the whole body
+	in            *strings.Reader   // the Decoder's position in data
+	keys          map[*Value]string // for each member whose key is not a UTF-8 string, the key's original bytes
+	hasUnreadable bool              // a value is of the kind Unreadable
 }
 
-func isMsgpackMap(code byte) bool {
+func isMsgpackMapCode(code byte) bool {
 	return msgpcode.IsFixedMap(code) || code == msgpcode.Map16 || code == msgpcode.Map32
 }
 
@@ -47,13 +47,13 @@ func (b *Body) readMsgpack() error {
 		return errors.New("it cannot be read as MessagePack")
 	}
 	write := func(edited *Value) ([]byte, error) {
-		w := &msgpackWriter{keys: r.keys, gone: map[string][]*Value{}}
-		w.findGone(tree, edited)
+		w := &msgpackWriter{keys: r.keys, removed: map[string][]*Value{}}
+		w.collectRemoved(tree, edited)
 		w.Encoder = msgpack.NewEncoder(&w.out)
 		err := w.value(tree, edited)
 		return w.out.Bytes(), err
 	}
-	return b.addDocument("MessagePack", document{tree: tree, write: write, unreadable: r.unreadable})
+	return b.addDocument("MessagePack", document{tree: tree, write: write, hasUnreadable: r.hasUnreadable})
 }
 
 func (r *msgpackReader) offset() int { return len(r.data) - r.in.Len() }
@@ -61,12 +61,12 @@ func (r *msgpackReader) offset() int { return len(r.data) - r.in.Len() }
 func (r *msgpackReader) value(depth int) (v *Value, err error) {
 	start := r.offset()
 	code, err := r.PeekCode()
-	limitErr := r.count(depth)
+	limitErr := r.countValue(depth)
 	if err := cmp.Or(err, limitErr); err != nil {
 		return nil, err
 	}
 	switch {
-	case isMsgpackMap(code):
+	case isMsgpackMapCode(code):
 		v, err = r.object(depth)
 	case msgpcode.IsFixedArray(code), code == msgpcode.Array16, code == msgpcode.Array32:
 		v, err = r.list(depth)
@@ -124,7 +124,7 @@ func (r *msgpackReader) extension() (*Value, error) {
 	start := r.offset()
 	kind, size, err := r.DecodeExtHeader()
 	if err != nil || size < 0 || size > r.in.Len() {
-		return nil, errMisfit
+		return nil, errSchemaMismatch
 	}
 	data := r.data[r.offset():][:size]
 	_, _ = r.in.Seek(int64(size), io.SeekCurrent) // it is within the data
@@ -134,7 +134,7 @@ func (r *msgpackReader) extension() (*Value, error) {
 			return stringValue(at.UTC().Format(time.RFC3339Nano)), nil
 		}
 	}
-	r.unreadable = true
+	r.hasUnreadable = true
 	return unreadableValue(data), nil
 }
 
@@ -173,17 +173,17 @@ func (r *msgpackReader) object(depth int) (*Value, error) {
 	return v, err
 }
 
-// isShownInBase64 reports whether a string or bytes were converted to Base64 because they are not UTF-8. Without that
-// conversion, the original bytes are a header followed by the Text.
+// isShownInBase64 reports whether v, a string or bytes, was converted to Base64 because it is not UTF-8. An unconverted
+// value is recognised by its raw bytes, which are a header followed by the Text itself.
 func isShownInBase64(v *Value) bool { return !strings.HasSuffix(v.raw, v.Text) }
 
 // msgpackWriter encodes an edited tree. In its methods, now is the value to write, and was is that value before the
 // edit, or nil. An unchanged value keeps its bytes, and a changed one keeps its type where JSON cannot say which it is.
 type msgpackWriter struct {
 	*msgpack.Encoder
-	out  bytes.Buffer
-	keys map[*Value]string   // from the reader
-	gone map[string][]*Value // the original values that the edit has removed from their position, by their JSON
+	out     bytes.Buffer
+	keys    map[*Value]string   // from the reader
+	removed map[string][]*Value // the original values that the edit has removed from their position, by their JSON
 }
 
 func (w *msgpackWriter) value(was, now *Value) error {
@@ -222,7 +222,7 @@ func (w *msgpackWriter) children(was, now *Value) error {
 			_ = w.EncodeString(child.Name) // writing to a buffer cannot fail
 		}
 		if former == nil || former.Kind == Null {
-			moved := w.takeGone(child) // the new value may have been renamed or moved here
+			moved := w.takeRemoved(child) // the new value may have been renamed or moved here
 			former = cmp.Or(moved, former)
 		}
 		if err := w.value(former, child); err != nil {
@@ -232,37 +232,39 @@ func (w *msgpackWriter) children(was, now *Value) error {
 	return nil
 }
 
-// findGone fills w.gone. An edit that renames or moves a value seems to remove it and add a new one. With w.gone, the
-// new one finds its original, and keeps a type such as bytes or a time.
-func (w *msgpackWriter) findGone(was, now *Value) {
+// collectRemoved fills w.removed. An edit that renames or moves a value seems to remove it and add a new one. The new
+// value then finds its original in w.removed, and keeps a type such as bytes or a time.
+func (w *msgpackWriter) collectRemoved(was, now *Value) {
 	stays := map[*Value]bool{}
 	for i, former := range formerChildren(was, now) {
 		if former == nil {
 			continue
 		}
-		// A value is also gone if a new object has taken its position, since it may have moved into that object.
+		// A value also counts as removed if a new object has taken its position, since it may have moved into that
+		// object.
 		child := now.Children[i]
 		if becameObject := child.Kind == Object && former.Kind != Object; !becameObject {
 			stays[former] = true
-			w.findGone(former, child)
+			w.collectRemoved(former, child)
 		}
 	}
 	for _, child := range was.Children {
 		if !stays[child] {
 			text := string(child.JSON())
-			w.gone[text] = append(w.gone[text], child)
+			w.removed[text] = append(w.removed[text], child)
 		}
 	}
 }
 
-// takeGone removes from w.gone a value with the same JSON as now, and returns it. It returns nil if there is none.
-func (w *msgpackWriter) takeGone(now *Value) *Value {
+// takeRemoved takes out of w.removed a value with the same JSON as now, and returns it. It returns nil if there is
+// none.
+func (w *msgpackWriter) takeRemoved(now *Value) *Value {
 	text := string(now.JSON())
-	equal := w.gone[text]
+	equal := w.removed[text]
 	if len(equal) == 0 {
 		return nil
 	}
-	w.gone[text] = equal[1:]
+	w.removed[text] = equal[1:]
 	return equal[0]
 }
 

@@ -19,32 +19,32 @@ import (
 // would give up the whole message.
 type protobufReader struct {
 	valueCounter
-	document                  // collects the flags, such as damaged
+	document                  // the result; reading sets its flags, such as hasDamagedField
 	types    *dynamicpb.Types // the schema's types, to look up extensions and the content of an Any
 	err      error            // set once the tree is beyond a limit
 }
 
 // countWithinLimits counts one more value, and reports whether reading may go on.
 func (r *protobufReader) countWithinLimits(depth int) bool {
-	r.err = cmp.Or(r.err, r.count(depth))
+	r.err = cmp.Or(r.err, r.countValue(depth))
 	return r.err == nil
 }
 
 // damagedValue records that data contradicts the schema, and returns it as an Unreadable value.
 func (r *protobufReader) damagedValue(data string) *Value {
-	r.damaged = true
-	r.unreadable = true
+	r.hasDamagedField = true
+	r.hasUnreadable = true
 	return unreadableValue(data)
 }
 
 func (r *protobufReader) message(d protoreflect.MessageDescriptor, data string, depth int) (v *Value) {
 	switch {
 	case d.IsPlaceholder(): // the type is from an import that is missing
-		r.unreadable = true
+		r.hasUnreadable = true
 		v = unreadableValue(data)
 	case d.FullName() == anyName:
 		v = r.anyMessage(d, data, depth)
-	case hasOwnJSON(d):
+	case hasSpecialJSON(d):
 		v = r.wellKnown(d, data, depth)
 	default:
 		v = r.fields(d, data, depth)
@@ -65,10 +65,10 @@ func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, d
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		// An unset field is shown with its default, unless it is an unused member of a oneof.
-		ofField := byNumber[f.Number()]
-		if len(ofField) > 0 || realOneof(f) == nil {
-			member := r.field(f, ofField, depth+1)
-			member.unset = len(ofField) == 0
+		fieldRecords := byNumber[f.Number()]
+		if len(fieldRecords) > 0 || realOneof(f) == nil {
+			member := r.field(f, fieldRecords, depth+1)
+			member.unset = len(fieldRecords) == 0
 			member.field = f
 			member.number = int32(f.Number())
 			v.addMember(f.TextName(), member)
@@ -81,7 +81,7 @@ func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, d
 			v.addMember(f.TextName(), r.field(f, byNumber[number], depth+1))
 			continue
 		}
-		r.unnamed = true
+		r.hasUnknownField = true
 		v.Children = append(v.Children, r.unnamedFields(byNumber[number], depth).Children...)
 	}
 	return v
@@ -99,12 +99,12 @@ func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
 // recordsByNumber groups records by their field. Of the fields of a oneof it keeps the last one, as a consumer does.
 func recordsByNumber(d protoreflect.MessageDescriptor, records []*wireRecord) map[protowire.Number][]*wireRecord {
 	byNumber := map[protowire.Number][]*wireRecord{}
-	chosen := map[int]protowire.Number{} // the latest field of each oneof, by the oneof's index
+	latestOfOneof := map[int]protowire.Number{} // the field's number, by the oneof's index
 	for _, record := range records {
 		oneof := realOneof(d.Fields().ByNumber(record.number))
-		if oneof != nil && chosen[oneof.Index()] != record.number {
-			delete(byNumber, chosen[oneof.Index()])
-			chosen[oneof.Index()] = record.number
+		if oneof != nil && latestOfOneof[oneof.Index()] != record.number {
+			delete(byNumber, latestOfOneof[oneof.Index()])
+			latestOfOneof[oneof.Index()] = record.number
 		}
 		byNumber[record.number] = append(byNumber[record.number], record)
 	}
@@ -125,7 +125,7 @@ func (r *protobufReader) field(f protoreflect.FieldDescriptor, records []*wireRe
 	case f.IsList():
 		return r.list(f, records, depth)
 	case len(records) == 0:
-		r.damaged = r.damaged || f.Cardinality() == protoreflect.Required
+		r.hasDamagedField = r.hasDamagedField || f.Cardinality() == protoreflect.Required
 		return defaultValue(f)
 	case f.Message() != nil && len(records) > 1: // protobuf merges the occurrences of a message field
 		var merged strings.Builder
@@ -164,7 +164,8 @@ func (r *protobufReader) list(f protoreflect.FieldDescriptor, records []*wireRec
 			v.Children = append(v.Children, r.single(f, record, depth))
 			continue
 		}
-		// The record is packed: its payload has several numbers in a row, without tags.
+		// The record is packed: its payload has several numbers in a row, without tags. An unpacked record gets here
+		// only beyond a limit, where the loop reads nothing.
 		for packed := []byte(record.payload); len(packed) > 0 && r.countWithinLimits(depth); {
 			bits, size := consumeBits(wireType(f), packed)
 			if size < 0 {
@@ -195,11 +196,11 @@ func (r *protobufReader) entries(f protoreflect.FieldDescriptor, records []*wire
 // entryPart reads the key or the value of a map's entry. A missing one is read from an empty record, so it is a zero
 // value and not null.
 func (r *protobufReader) entryPart(f protoreflect.FieldDescriptor, parts []*wireRecord, depth int) *Value {
-	ofField := slices.DeleteFunc(slices.Clone(parts), func(part *wireRecord) bool { return part.number != f.Number() })
-	if len(ofField) == 0 {
-		ofField = append(ofField, &wireRecord{kind: wireType(f)})
+	fieldRecords := slices.DeleteFunc(slices.Clone(parts), func(part *wireRecord) bool { return part.number != f.Number() })
+	if len(fieldRecords) == 0 {
+		fieldRecords = append(fieldRecords, &wireRecord{kind: wireType(f)})
 	}
-	return r.field(f, ofField, depth)
+	return r.field(f, fieldRecords, depth)
 }
 
 // readRawProtobuf shows a body for which no schema fits, with numbers for names. Such a body cannot be edited.

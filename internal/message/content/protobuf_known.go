@@ -46,19 +46,20 @@ import (
 const (
 	anyName = "google.protobuf.Any"
 
-	// In JSON, an Any is an object with the URL of a type in the member anyType, followed by the fields of the message
-	// inside. If that message has a JSON form of its own, or is unreadable, it is in the member anyValue instead.
-	anyType  = "@type"
-	anyValue = "value"
+	// In JSON, an Any is an object with the URL of a type in the member anyTypeMember, followed by the fields of the
+	// message inside. If that message has a JSON form of its own, or is unreadable, it is in the member anyValueMember
+	// instead.
+	anyTypeMember  = "@type"
+	anyValueMember = "value"
 
 	// The numbers of an Any's two fields.
 	anyURLNumber     = 1
 	anyContentNumber = 2
 )
 
-// hasOwnJSON reports whether d is a well-known type with a special form in protobuf's JSON, such as a string for a
+// hasSpecialJSON reports whether d is a well-known type with a special form in protobuf's JSON, such as a string for a
 // Timestamp.
-func hasOwnJSON(d protoreflect.MessageDescriptor) bool {
+func hasSpecialJSON(d protoreflect.MessageDescriptor) bool {
 	return d.FullName().Parent() == "google.protobuf" && slices.Contains([]protoreflect.Name{
 		"Any", "Timestamp", "Duration", "FieldMask", "Struct", "Value", "ListValue", "BoolValue", "StringValue", "BytesValue",
 		"Int32Value", "Int64Value", "UInt32Value", "UInt64Value", "FloatValue", "DoubleValue",
@@ -79,7 +80,7 @@ func (r *protobufReader) wellKnown(d protoreflect.MessageDescriptor, data string
 	}
 	text, err := protojson.Marshal(m)
 	if err != nil { // such as a time in the year 50000
-		r.unreadable = true
+		r.hasUnreadable = true
 		return unreadableValue(data)
 	}
 	// The parser continues this reader's count of values.
@@ -107,63 +108,63 @@ func writeWellKnown(d protoreflect.MessageDescriptor, v *Value) ([]byte, error) 
 // anyMessage reads an Any, which holds the URL of a type and the bytes of a message of that type.
 func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data string, depth int) *Value {
 	outer := r.fields(d, data, depth)
-	url, packed := outer.Member("type_url"), outer.Member("value")
+	url, contentBytes := outer.Member("type_url"), outer.Member("value")
 	v := &Value{Kind: Object}
 	switch {
 	case data == "": // an empty Any
 		return v
-	case url == nil, packed == nil, url.Kind != String, packed.Kind != String:
+	case url == nil, contentBytes == nil, url.Kind != String, contentBytes.Kind != String:
 		return r.damagedValue(data)
 	}
-	v.addMember(anyType, url)
+	v.addMember(anyTypeMember, url)
 	inner := findMessage(r.types, url.Text)
 	if inner == nil {
-		r.unreadable = true
-		return v.withUnreadable(packed.raw)
+		r.hasUnreadable = true
+		return v.addUnreadableContent(contentBytes.raw)
 	}
-	switch content := r.message(inner, packed.raw, depth+1); {
+	switch content := r.message(inner, contentBytes.raw, depth+1); {
 	case content.Kind == Unreadable:
-		return v.withUnreadable(packed.raw)
-	case hasOwnJSON(inner):
-		v.addMember(anyValue, content)
+		return v.addUnreadableContent(contentBytes.raw)
+	case hasSpecialJSON(inner):
+		v.addMember(anyValueMember, content)
 	default:
 		v.Children = append(v.Children, content.Children...)
 	}
 	return v
 }
 
-// withUnreadable adds a message that cannot be decoded to the Any v, and returns v. That message counts as Unnamed,
-// because it may have fields of any name.
-func (v *Value) withUnreadable(data string) *Value {
+// addUnreadableContent adds a message that cannot be decoded to the Any v, and returns v. That message counts as
+// Unnamed, because it may have fields of any name.
+func (v *Value) addUnreadableContent(data string) *Value {
 	content := unreadableValue(data)
 	content.Unnamed = true
-	v.addMember(anyValue, content)
+	v.addMember(anyValueMember, content)
 	return v
 }
 
 // anyMessage encodes an edited Any. was is the value before the edit, or nil.
 func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
-	if len(now.Children) == 0 {
+	if len(now.Children) == 0 { // {} is an empty Any, which has no bytes
 		return nil, now.mustBe(Object)
 	}
-	url := now.memberText(anyType)
-	if was.memberText(anyType) != url {
+	url := now.memberText(anyTypeMember)
+	if was.memberText(anyTypeMember) != url {
 		was = nil // the original bytes belong to another type
 	}
-	var packed []byte
+	var contentBytes []byte
 	var err error
 	switch d := findMessage(w.types, url); {
 	case d == nil:
 		return nil, errUnreadableEdit
-	case !hasOwnJSON(d):
-		packed, err = w.message(d, anyContent(was), anyContent(now))
-	case now.Member(anyValue) == nil || len(now.Children) != 2:
+	case !hasSpecialJSON(d):
+		contentBytes, err = w.message(d, anyContent(was), anyContent(now))
+	case now.Member(anyValueMember) == nil || len(now.Children) != 2:
 		return nil, errors.New("it must have the members @type and value")
 	default:
-		packed, err = w.message(d, nil, now.Member(anyValue))
+		contentBytes, err = w.message(d, nil, now.Member(anyValueMember))
 	}
 	out := appendRecord(nil, anyURLNumber, protowire.BytesType, []byte(url))
-	return appendRecord(out, anyContentNumber, protowire.BytesType, packed), err
+	return appendRecord(out, anyContentNumber, protowire.BytesType, contentBytes), err
 }
 
 // anyContent returns the message within an Any: its members without the type's URL, and its original bytes if it has
@@ -172,7 +173,7 @@ func anyContent(v *Value) *Value {
 	if v == nil {
 		return nil
 	}
-	members := slices.DeleteFunc(slices.Clone(v.Children), func(member *Value) bool { return member.Name == anyType })
+	members := slices.DeleteFunc(slices.Clone(v.Children), func(member *Value) bool { return member.Name == anyTypeMember })
 	content := &Value{Kind: Object, Children: members}
 	records, _ := splitRecords(v.raw) // it was read before
 	for _, record := range records {

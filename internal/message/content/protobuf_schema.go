@@ -45,10 +45,10 @@ func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) sc
 		r := protobufReader{types: types}
 		r.tree = r.message(d, string(body), 0)
 		if r.err != nil || r.tree.Kind == Unreadable {
-			return document{}, cmp.Or(r.err, errMisfit)
+			return document{}, cmp.Or(r.err, errSchemaMismatch)
 		}
-		// A path may name a field by its number only in a body that the schema does not cover entirely.
-		if !r.unnamed && !r.unreadable {
+		// If the schema covers the whole body, paths must use the fields' names, so forget their numbers.
+		if !r.hasUnknownField && !r.hasUnreadable {
 			r.tree.Walk(func(v *Value) { v.number = 0 })
 		}
 		r.write = func(edited *Value) ([]byte, error) { return protobufWriter{types}.message(d, r.tree, edited) }
@@ -57,12 +57,12 @@ func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) sc
 	return schema{format: "protobuf", name: string(d.FullName()), read: read, descriptor: d, types: types}
 }
 
-// findMessage returns the type that the URL in an Any names, or nil. It looks in own, the types of the body's schema,
+// findMessage returns the type that the URL in an Any names, or nil. It looks in the types of the body's schema,
 // then in HOLDFAST_SCHEMAS, and then among the types that are compiled into this program.
-func findMessage(own *dynamicpb.Types, url string) protoreflect.MessageDescriptor {
-	resolvers := []protoregistry.MessageTypeResolver{own}
+func findMessage(bodyTypes *dynamicpb.Types, url string) protoreflect.MessageDescriptor {
+	resolvers := []protoregistry.MessageTypeResolver{bodyTypes}
 	for _, s := range loadedSchemas() {
-		if s.types != nil && s.types != resolvers[len(resolvers)-1] { // the schemas of one file share their types
+		if s.types != nil && s.types != resolvers[len(resolvers)-1] { // neighbours from one file share their types
 			resolvers = append(resolvers, s.types)
 		}
 	}

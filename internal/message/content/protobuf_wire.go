@@ -33,6 +33,7 @@ func splitRecords(message string) (records []*wireRecord, ok bool) {
 		if size < 0 {
 			return nil, false
 		}
+		// ConsumeField has validated the record, so reading its parts below cannot fail.
 		_, _, tagSize := protowire.ConsumeTag(data)
 		// The record's strings are slices of message, so that they need no copies.
 		start := len(message) - len(data)
@@ -196,9 +197,9 @@ func encodeScalar(f protoreflect.FieldDescriptor, v *Value) ([]byte, error) {
 
 // bitsOf returns the bits that store v in the numeric field f.
 func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
-	width := 32
+	integerBits := 32
 	if strings.HasSuffix(f.Kind().String(), "64") {
-		width = 64
+		integerBits = 64
 	}
 	switch f.Kind() {
 	case protoreflect.BoolKind:
@@ -210,9 +211,9 @@ func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
 		n, err := v.asFloat(64)
 		return math.Float64bits(n), err
 	case protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.Fixed32Kind, protoreflect.Fixed64Kind:
-		return v.asUint(width)
+		return v.asUint(integerBits)
 	case protoreflect.Sint32Kind, protoreflect.Sint64Kind:
-		n, err := v.asInt(width)
+		n, err := v.asInt(integerBits)
 		return protowire.EncodeZigZag(n), err
 	case protoreflect.EnumKind:
 		if known := f.Enum().Values().ByName(protoreflect.Name(v.Text)); known != nil {
@@ -223,6 +224,6 @@ func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
 		}
 	}
 	// The other signed integers, and an enum that is given by its number.
-	n, err := v.asInt(width)
+	n, err := v.asInt(integerBits)
 	return uint64(n), err
 }

@@ -19,7 +19,8 @@ import (
 // is that value before the edit, or nil.
 type protobufWriter struct{ types *dynamicpb.Types }
 
-// replacements has the new records of each field that an edit changes. A nil entry removes the field.
+// replacements has the new records of each field that an edit changes. A nil entry removes the field, and a field
+// without an entry keeps its records.
 type replacements map[protowire.Number][]byte
 
 // applyTo returns message with the replacements. A field's new records take the position of its first old one, and new
@@ -49,7 +50,7 @@ func (w protobufWriter) message(d protoreflect.MessageDescriptor, was, now *Valu
 		return nil, errUnreadableEdit
 	case d.FullName() == anyName:
 		return w.anyMessage(was, now)
-	case hasOwnJSON(d):
+	case hasSpecialJSON(d):
 		return writeWellKnown(d, now)
 	}
 	if err := cmp.Or(now.mustBe(Object), w.checkMembers(d, now)); err != nil {
@@ -62,13 +63,13 @@ func (w protobufWriter) message(d protoreflect.MessageDescriptor, was, now *Valu
 		changed[d.Fields().Get(i).Number()] = nil
 	}
 	former := was.membersByName()
-	for name := range former {
+	for name := range former { // adds the extensions, which d.Fields lacks
 		if f := w.fieldNamed(d, name); f != nil {
 			changed[f.Number()] = nil
 		}
 	}
 	for _, member := range now.Children {
-		if err := w.member(changed, w.fieldNamed(d, member.Name), former, member); err != nil {
+		if err := w.applyMember(changed, w.fieldNamed(d, member.Name), former, member); err != nil {
 			return nil, inField(member.Name, err)
 		}
 	}
@@ -116,9 +117,9 @@ func (w protobufWriter) checkMembers(d protoreflect.MessageDescriptor, now *Valu
 	return nil
 }
 
-// member updates changed for now, one member of an edited message. f is its field, or nil if the schema has none.
+// applyMember enters now, one member of an edited message, in changed. f is its field, or nil if the schema has none.
 // former has the members before the edit.
-func (w protobufWriter) member(changed replacements, f protoreflect.FieldDescriptor, former map[string]*Value, now *Value) (err error) {
+func (w protobufWriter) applyMember(changed replacements, f protoreflect.FieldDescriptor, former map[string]*Value, now *Value) (err error) {
 	if f != nil {
 		if was := former[f.TextName()]; unchanged(was, now) {
 			delete(changed, f.Number()) // keep the original records

@@ -17,12 +17,12 @@ import (
 const (
 	// registryTimeout limits the fetching of one schema with all its references.
 	registryTimeout = 5 * time.Second
-	// registryPause is the interval at which failed lookups are forgotten, and paused lookups resume.
-	registryPause    = 30 * time.Second
-	maxCachedSchemas = 1000
+	// forgetFailuresInterval is the interval at which failed lookups are forgotten, and paused lookups resume.
+	forgetFailuresInterval = 30 * time.Second
+	maxCachedSchemas       = 1000
 
-	// maxFailedLookups pauses the lookups after this many failures within one registryPause. Any binary body may look
-	// as if it began with an id, and each such id would cost a request.
+	// maxFailedLookups pauses the lookups after this many failures within one forgetFailuresInterval. Any binary body
+	// may look as if it began with an id, and each such id would cost a request.
 	maxFailedLookups = 100
 )
 
@@ -37,11 +37,11 @@ type Registry interface {
 	Schema(ctx context.Context, kind, id string) (format, text string, references map[string]string, err error)
 }
 
-// registry is the default for a message whose broker has no registry of its own.
-var registry atomic.Pointer[schemaCache]
+// defaultRegistry serves a message whose broker has no registry of its own.
+var defaultRegistry atomic.Pointer[schemaCache]
 
 // UseRegistry makes this process ask a registry for the schemas that messages name.
-func UseRegistry(r Registry) { registry.Store(newSchemaCache(r)) }
+func UseRegistry(r Registry) { defaultRegistry.Store(newSchemaCache(r)) }
 
 // brokerRegistries has a cache for each broker's name, because an id means something only in its own registry.
 var brokerRegistries atomic.Pointer[map[string]*schemaCache]
@@ -70,16 +70,16 @@ func HasBrokerRegistries() bool {
 func registryOf(brokerName string) *schemaCache {
 	caches := brokerRegistries.Load()
 	if caches == nil {
-		return registry.Load()
+		return defaultRegistry.Load()
 	}
-	own, listed := (*caches)[brokerName]
+	cache, listed := (*caches)[brokerName]
 	if !listed {
 		// `holdfast serve` can discover further virtual hosts of a configured broker. It calls each ENTRY.HOST, where
 		// ENTRY is the name of that broker.
 		entry, _, _ := strings.Cut(brokerName, ".")
-		own = (*caches)[entry]
+		cache = (*caches)[entry]
 	}
-	return cmp.Or(own, registry.Load())
+	return cmp.Or(cache, defaultRegistry.Load())
 }
 
 func newSchemaCache(r Registry) *schemaCache {
@@ -96,8 +96,8 @@ type schemaCache struct {
 	mu          sync.Mutex // is also held during a request
 	cached      map[schemaID][]schema
 	failed      map[schemaID]error
-	paused      error     // if set, the registry is not asked, and this says why
-	forgetAfter time.Time // when failed and paused are cleared
+	pauseReason error     // if set, the registry is not asked, and this says why
+	forgetAfter time.Time // when failed and pauseReason are cleared
 }
 
 // lookUp returns the schemas that an id names: one for Avro, one for each message type of a protobuf file, and none for
@@ -107,8 +107,8 @@ func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 	defer c.mu.Unlock()
 	if time.Now().After(c.forgetAfter) {
 		c.failed = map[schemaID]error{}
-		c.paused = nil
-		c.forgetAfter = time.Now().Add(registryPause)
+		c.pauseReason = nil
+		c.forgetAfter = time.Now().Add(forgetFailuresInterval)
 	}
 	if found, ok := c.cached[id]; ok {
 		return found, nil
@@ -116,22 +116,22 @@ func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 	if err := c.failed[id]; err != nil {
 		return nil, err
 	}
-	if c.paused != nil {
-		return nil, c.paused
+	if c.pauseReason != nil {
+		return nil, c.pauseReason
 	}
 	found, err := c.fetch(id)
 	if err != nil {
 		c.failed[id] = err
 		unreachable := errors.As(err, new(interface{ Unreachable() }))
 		if unreachable || len(c.failed) >= maxFailedLookups {
-			c.paused = fmt.Errorf("not asked, because earlier requests failed: %w", err)
+			c.pauseReason = fmt.Errorf("not asked, because earlier requests failed: %w", err)
 		}
 		return nil, err
 	}
 	if len(c.cached) >= maxCachedSchemas {
 		clear(c.cached)
 	}
-	for i := range found {
+	for i := range found { // the message has named these schemas by their id, so they are no guess
 		found[i].confirmed = true
 		found[i].namedByMessage = true
 	}

@@ -21,7 +21,7 @@ func compileAvro(text string, references map[string]string) ([]schema, error) {
 	whole := []byte(text)
 	if len(references) > 0 {
 		// A tree that was decoded from JSON can be encoded.
-		whole, _ = json.Marshal(inlineAvro(jsonTree(whole), "", references))
+		whole, _ = json.Marshal(inlineAvro(decodeGenericJSON(whole), "", references))
 	}
 	s, err := parseAvro(whole)
 	return []schema{s}, err
@@ -36,7 +36,7 @@ func inlineAvro(node any, namespace string, references map[string]string) any {
 		for _, name := range []string{namespace + "." + node, node} {
 			if text, ok := references[name]; ok {
 				delete(references, name)
-				return inlineAvro(jsonTree([]byte(text)), "", references)
+				return inlineAvro(decodeGenericJSON([]byte(text)), "", references)
 			}
 		}
 	case []any: // a union, or the fields of a record
@@ -46,8 +46,8 @@ func inlineAvro(node any, namespace string, references map[string]string) any {
 	case map[string]any: // a type's definition, or a field
 		if name, _ := node["name"].(string); strings.Contains(name, ".") {
 			namespace = name[:strings.LastIndex(name, ".")]
-		} else if own, ok := node["namespace"].(string); ok {
-			namespace = own
+		} else if declared, ok := node["namespace"].(string); ok {
+			namespace = declared
 		}
 		for _, key := range []string{"type", "fields", "items", "values"} {
 			if inner, ok := node[key]; ok {
@@ -59,7 +59,7 @@ func inlineAvro(node any, namespace string, references map[string]string) any {
 }
 
 // compileProtobuf returns a schema for each message type in a registry's file descriptor. references has the
-// descriptors of its imports, by path. All are in Base64.
+// descriptors of its imports, by path. All are in Base64. references must not be nil, and is used up.
 func compileProtobuf(text string, references map[string]string) ([]schema, error) {
 	const rootPath = "(root)"
 	references[rootPath] = text
@@ -101,7 +101,7 @@ func linkFile(files *protoregistry.Files, path string, pending map[string]string
 	if err := proto.Unmarshal(data, &file); err != nil {
 		return err
 	}
-	file.Name = &path
+	file.Name = &path // register the file under the path by which it is looked up, whatever it calls itself
 	for _, imported := range file.Dependency {
 		if err := linkFile(files, imported, pending); err != nil {
 			return err

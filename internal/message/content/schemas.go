@@ -23,7 +23,7 @@ import (
 type schema struct {
 	format, name string // format is "Avro" or "protobuf", and name is the type's full name
 	read         func(body []byte) (document, error)
-	// confirmed is true if the user has named the schema, as FILE#NAME, or if the message has.
+	// confirmed is true if somebody has named the schema: the user, as FILE#NAME, or the message.
 	confirmed bool
 	// namedByMessage is true if the message's type, content type or schema id names the schema. It is then used even if
 	// it does not cover every field.
@@ -107,10 +107,10 @@ func (b *Body) readWithSchema(m *broker.Message, format string) error {
 // readWithOneOf decodes Text with the candidates that fit it, and fails if they read different values. format is the
 // one that the content type declares, if any.
 func (b *Body) readWithOneOf(candidates []schema, format string) error {
-	var found document
-	var name string
+	var lastFit document
+	var layerName string
 	var trusted bool   // a schema that fits is more than a guess
-	var limitErr error // says more than "no schema fits"
+	var limitErr error // the body is too large or too deep, which is a better reason than "no schema fits"
 	onlyOfDeclaredFormat := len(candidates) == 1 && format != anyFormat
 	for _, s := range candidates {
 		d, err := s.read(b.Text)
@@ -120,36 +120,36 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 		if err != nil || !s.fits(d, onlyOfDeclaredFormat) {
 			continue
 		}
-		if found.tree != nil {
-			if agree := reconcile(d.tree, found.tree); !agree {
+		if lastFit.tree != nil {
+			if agree := agreeAndPrune(d.tree, lastFit.tree); !agree {
 				return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
 			}
 		}
-		found = d
-		name = s.format + " " + s.name
+		lastFit = d
+		layerName = s.format + " " + s.name
 		trusted = trusted || s.isTrustedFor(d)
 	}
-	if found.tree == nil {
+	if lastFit.tree == nil {
 		return cmp.Or(limitErr, fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format))
 	}
 	b.Guessed = !trusted
-	return b.addDocument(name, found)
+	return b.addDocument(layerName, lastFit)
 }
 
-// reconcile reports whether a and b, which two schemas have read from one body, have the same values. An unset protobuf
-// field does not count, since its value is only the schema's default. reconcile removes such a field from a unless b
+// agreeAndPrune reports whether a and b, which two schemas have read from one body, have the same values. An unset
+// protobuf field does not count, since its value is only the schema's default. It removes such a field from a unless b
 // has it with the same value.
-func reconcile(a, b *Value) (agree bool) {
+func agreeAndPrune(a, b *Value) (agree bool) {
 	if a.Kind != b.Kind || a.Text != b.Text {
 		return false
 	}
 	if a.Kind != Object {
-		return slices.EqualFunc(a.Children, b.Children, reconcile)
+		return slices.EqualFunc(a.Children, b.Children, agreeAndPrune)
 	}
 	others := b.membersByName()
 	a.Children = slices.DeleteFunc(a.Children, func(member *Value) bool { return member.unset && !unchanged(member, others[member.Name]) })
 	for _, member := range a.Children {
-		if other := others[member.Name]; other == nil || !reconcile(member, other) {
+		if other := others[member.Name]; other == nil || !agreeAndPrune(member, other) {
 			return false
 		}
 		delete(others, member.Name)
@@ -169,9 +169,9 @@ func (s schema) fits(d document, onlyOfDeclaredFormat bool) bool {
 	switch {
 	case s.namedByMessage:
 		return true
-	case d.damaged:
+	case d.hasDamagedField:
 		return false
-	case d.unnamed:
+	case d.hasUnknownField:
 		return s.confirmed && onlyOfDeclaredFormat
 	}
 	return true
@@ -180,17 +180,19 @@ func (s schema) fits(d document, onlyOfDeclaredFormat bool) bool {
 // isTrustedFor reports whether the names that s has given to the fields of d are more than a guess. The user's
 // confirmation does not count if the body has a field that the schema lacks.
 func (s schema) isTrustedFor(d document) bool {
-	return s.namedByMessage || s.confirmed && !d.unnamed
+	return s.namedByMessage || s.confirmed && !d.hasUnknownField
 }
 
 // readNamedProtobuf decodes a body that does not look binary, if the message names a protobuf type that fits it. A
 // protobuf body may be all letters, and is empty if every field has its default.
 func (b *Body) readNamedProtobuf(m *broker.Message) {
-	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.namedByMessage || s.descriptor == nil })
+	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool {
+		return !s.namedByMessage || s.descriptor == nil // without a descriptor, it is Avro
+	})
 	for i := range named {
 		named[i].namedByMessage = false // the body may still be a text, so the schema must cover all of it
 	}
 	if len(named) > 0 && !b.labelledJSON && !looksLikeJSONOrXML(b.Text) {
-		b.readPayload(b.Text, named)
+		b.readPayload(b.Text, named) // if none fits, the body stays a text
 	}
 }

@@ -38,8 +38,8 @@ type Value struct {
 	unset bool
 	// xmlDocument is true for the Object that represents a whole XML document. Its member is the root element.
 	xmlDocument bool
-	// number is the number of a protobuf field, which a path may use in place of the Name. That is allowed only if the
-	// schema does not cover the whole body, so number is 0 otherwise.
+	// number is the number of a protobuf field, which a path may use in place of the Name. It is 0 if the schema covers
+	// the whole body: paths must then use names.
 	number int32
 	// field is set if the value is a field of a protobuf message. It is nil for an entry of a map.
 	field protoreflect.FieldDescriptor
@@ -53,8 +53,9 @@ type Value struct {
 	Own *Value
 	// Encoded is another text for the same value, such as the number behind a date or an enum.
 	Encoded string
-	// Branch is an optional step that a path may have after the Name. For a value in an Avro union it is the type, as
-	// in tenant.string. For an XML element that is not repeated it is the index, as in line.0.
+	// Branch is a step that a path may add after the Name without selecting anything else. For a value in an Avro union
+	// it is the type, so tenant.string means tenant. For an XML element that is not repeated it is 0, so line.0 means
+	// line.
 	Branch string
 
 	// raw has the value's bytes in a binary format. An edit copies them unless it changes the value.
@@ -73,8 +74,8 @@ var (
 // valueCounter enforces the limits of a tree.
 type valueCounter struct{ values int }
 
-// count counts one more value, which lies at this depth, and returns an error if the tree is then beyond a limit.
-func (c *valueCounter) count(depth int) error {
+// countValue counts one more value, which lies at this depth, and returns an error if the tree is then beyond a limit.
+func (c *valueCounter) countValue(depth int) error {
 	c.values++
 	switch {
 	case depth > maxDepth:

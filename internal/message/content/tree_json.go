@@ -53,7 +53,7 @@ func (r *jsonReader) take(n int) string {
 }
 
 func (r *jsonReader) value() (*Value, error) {
-	if err := r.count(0); err != nil { // the depth is not counted, because json.Valid has limited it
+	if err := r.countValue(0); err != nil { // the depth is not counted, because json.Valid has limited it
 		return nil, err
 	}
 	kind := Number
@@ -153,14 +153,14 @@ func (v *Value) appendJSON(out []byte, sorted bool) []byte {
 // appendQuoted appends text as a JSON string. Printable ASCII without quotes and backslashes needs no encoder.
 func appendQuoted(out []byte, text string) []byte {
 	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
-		quoted, _ := marshal(text) // a string can always be encoded
+		quoted, _ := marshalWithoutHTMLEscapes(text) // a string can always be encoded
 		return append(out, quoted...)
 	}
 	return append(append(append(out, '"'), text...), '"')
 }
 
-// jsonTree decodes text into encoding/json's maps and slices, with exact numbers. It returns nil for invalid JSON.
-func jsonTree(text []byte) (tree any) {
+// decodeGenericJSON decodes text into maps and slices, with exact numbers. It returns nil for invalid JSON.
+func decodeGenericJSON(text []byte) (tree any) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	if d.Decode(&tree) != nil {
@@ -169,8 +169,8 @@ func jsonTree(text []byte) (tree any) {
 	return tree
 }
 
-// marshal is json.Marshal without the escaping of <, > and &.
-func marshal(tree any) ([]byte, error) {
+// marshalWithoutHTMLEscapes is json.Marshal, but leaves <, > and & as they are.
+func marshalWithoutHTMLEscapes(tree any) ([]byte, error) {
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)

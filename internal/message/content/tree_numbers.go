@@ -67,8 +67,9 @@ func decimalValue(data string, scale int) *Value {
 	return &Value{Kind: Number, Text: new(big.Rat).SetFrac(n, powerOfTen(scale)).FloatString(scale)}
 }
 
-// wholeText returns the digits of a whole number, such as 1000 for 1e3 or 1000.0. It returns "" for any other value.
-func (v *Value) wholeText() string {
+// integerDigits returns the digits of a whole number, such as 1000 for 1e3 or 1000.0. It returns "" for any other
+// value.
+func (v *Value) integerDigits() string {
 	if n := ParseNumber(v.Text); n != nil && n.IsInt() {
 		return n.Num().String()
 	}
@@ -76,7 +77,7 @@ func (v *Value) wholeText() string {
 }
 
 func (v *Value) asInt(bits int) (int64, error) {
-	n, err := strconv.ParseInt(v.wholeText(), 10, bits)
+	n, err := strconv.ParseInt(v.integerDigits(), 10, bits)
 	if err != nil {
 		return 0, fmt.Errorf("it must be a whole number of %d bits", bits)
 	}
@@ -84,14 +85,14 @@ func (v *Value) asInt(bits int) (int64, error) {
 }
 
 func (v *Value) asUint(bits int) (uint64, error) {
-	n, err := strconv.ParseUint(v.wholeText(), 10, bits)
+	n, err := strconv.ParseUint(v.integerDigits(), 10, bits)
 	if err != nil {
 		return 0, fmt.Errorf("it must be a whole number of %d bits, and not negative", bits)
 	}
 	return n, nil
 }
 
-func (v *Value) isNotFinite() bool {
+func (v *Value) isNaNOrInfinity() bool {
 	return slices.Contains([]string{"NaN", "Infinity", "-Infinity"}, v.Text)
 }
 

@@ -92,17 +92,17 @@ func (v *Value) at(path string, visit func(*Value)) {
 	// record of the type Address.
 	namesMember := startsWithBranch && rest == "" && v.Member(path[1:]) != nil
 	if startsWithBranch && !namesMember {
-		v.within(rest, visit)
+		v.atWithoutBranch(rest, visit)
 		if strings.HasPrefix(path, ".*.*") { // trying each * both as a branch and as a name would take exponential time
 			return
 		}
 	}
-	v.within(path, visit)
+	v.atWithoutBranch(path, visit)
 }
 
 // UnionType returns the type that a value in an Avro union has taken, or "" for any other value.
 func (v *Value) UnionType() string {
-	if v.Branch == onlyElement {
+	if v.Branch == singleElementIndex {
 		return ""
 	}
 	return v.Branch
@@ -113,21 +113,21 @@ func (v *Value) cutBranch(path string) (rest string, ok bool) {
 	switch v.Branch {
 	case "":
 		return path, false
-	case onlyElement:
+	case singleElementIndex:
 		return cutExactName(path, v.Branch) // * does not match this index
 	}
 	return cutName(path, v.Branch)
 }
 
-// within is [Value.at] for a path that does not begin with v's Branch.
-func (v *Value) within(path string, visit func(*Value)) {
+// atWithoutBranch is [Value.at] for a path that does not begin with v's Branch.
+func (v *Value) atWithoutBranch(path string, visit func(*Value)) {
 	switch {
 	case v.Kind == List:
 		for i, item := range v.Children {
 			// If the path does not begin with this item's index, rest is the whole path, since even a number may be the
 			// name of a member. But skip a nested list, which would mistake another item's index for one of its own.
 			rest, isChosen := cutName(path, strconv.Itoa(i))
-			if item.Kind == List && !isChosen && startsWithIndex.MatchString(path) {
+			if item.Kind == List && !isChosen && leadingIndexPattern.MatchString(path) {
 				continue
 			}
 			item.at(rest, visit)
@@ -135,11 +135,11 @@ func (v *Value) within(path string, visit func(*Value)) {
 	case path == "", v.Hidden(), v.Kind == Unreadable:
 		visit(v)
 	case v.Kind == Object:
-		v.withinMembers(path, visit)
+		v.visitMembers(path, visit)
 	}
 }
 
-func (v *Value) withinMembers(path string, visit func(*Value)) {
+func (v *Value) visitMembers(path string, visit func(*Value)) {
 	var found, hasUnnamed bool
 	for _, member := range v.Children {
 		if rest, ok := member.cutAnyName(path); ok {
@@ -150,7 +150,7 @@ func (v *Value) withinMembers(path string, visit func(*Value)) {
 	}
 	// The path may mean a field whose name is unknown because no schema describes it. So the field is not missing,
 	// but unreadable.
-	if !found && hasUnnamed && !startsWithIndex.MatchString(path) {
+	if !found && hasUnnamed && !leadingIndexPattern.MatchString(path) {
 		visit(&Value{Kind: Unreadable})
 	}
 }
@@ -173,7 +173,7 @@ func (v *Value) cutAnyName(path string) (rest string, ok bool) {
 	return cutName(path, strconv.Itoa(int(v.number)))
 }
 
-var startsWithIndex = regexp.MustCompile(`^\.\d+(\.|$)`)
+var leadingIndexPattern = regexp.MustCompile(`^\.\d+(\.|$)`)
 
 // cutName removes the first name from a path, if that is name or *. Otherwise it returns the whole path and false.
 func cutName(path, name string) (rest string, ok bool) {

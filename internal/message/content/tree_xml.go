@@ -8,9 +8,9 @@ import (
 	"slices"
 )
 
-// onlyElement is the [Value.Branch] of an element that is not repeated. XML cannot tell such an element from a list of
-// one item, so a path may give it the index 0.
-const onlyElement = "0"
+// singleElementIndex is the [Value.Branch] of an element that is not repeated. XML cannot tell such an element from a
+// list of one item, so a path may give it the index 0.
+const singleElementIndex = "0"
 
 var errNotXML = errors.New("it is not valid XML")
 
@@ -35,6 +35,7 @@ type xmlReader struct {
 	tokens *xml.Decoder
 }
 
+// parseXML returns the tree of a text that begins like XML.
 func parseXML(text []byte) (*Value, error) {
 	d := XMLDecoder(text)
 	if d == nil {
@@ -63,9 +64,9 @@ func hasHugeTag(text []byte) bool {
 // element reads the content of an element whose start tag has been read. At depth 0, it reads the whole document.
 func (r *xmlReader) element(attributes []xml.Attr, depth int) (*Value, error) {
 	if len(attributes) > 0 {
-		r.values += len(attributes) + 1 // one more for the member #text
+		r.values += len(attributes) + 1 // each attribute becomes a value, and so may the element's text, as #text
 	}
-	if err := r.count(depth); err != nil {
+	if err := r.countValue(depth); err != nil {
 		return nil, err
 	}
 	v := &Value{Kind: Object}
@@ -108,7 +109,7 @@ func (v *Value) closeElement(text string, attributes []xml.Attr) {
 	v.groupRepeated()
 	for _, member := range v.Children {
 		if member.Kind != List {
-			member.Branch = onlyElement
+			member.Branch = singleElementIndex
 		}
 	}
 }

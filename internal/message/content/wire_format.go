@@ -15,22 +15,23 @@ import (
 // The serializers of schema registries put the id of the schema in front of the body, or in a header. This file finds
 // that id, and decodes the rest with the schema from the registry or from HOLDFAST_SCHEMAS. Any binary body may look as
 // if it had an id, so each reading is tried on a copy of the Body, which is kept only on success. Start with
-// readFramed.
+// readBySchemaID.
 
 const (
 	// schemaIDHeader has the bytes that otherwise begin the body, if Confluent's serializer is set to keep them out of it.
 	schemaIDHeader       = "__value_schema_id"
 	apicurioHeaderPrefix = "apicurio.value."
 
-	// glueVersion is the schemaID.kind for AWS Glue. Holdfast does not call Glue, so such a schema must come from a file.
-	glueVersion = "Glue schema version"
+	// glueIDKind is the schemaID.kind for AWS Glue. Holdfast does not call Glue, so such a schema must come from a
+	// file.
+	glueIDKind = "Glue schema version"
 )
 
 // The first byte of a serializer's prefix says what follows it.
 const (
-	magicID   = 0 // a big-endian id of 4 bytes, or of 8 from Apicurio
-	magicGUID = 1 // Confluent's GUID of 16 bytes
-	magicGlue = 3 // glueUncompressed or glueZlib, and then a UUID of 16 bytes
+	magicNumericID = 0 // a big-endian id of 4 bytes, or of 8 from Apicurio
+	magicGUID      = 1 // Confluent's GUID of 16 bytes
+	magicGlue      = 3 // glueUncompressed or glueZlib, and then a UUID of 16 bytes
 
 	glueUncompressed = 0
 	glueZlib         = 5
@@ -56,7 +57,7 @@ type frame struct {
 // prefixFrames returns the ways in which data may begin with a serializer's prefix, the likelier one first.
 func prefixFrames(data []byte) []frame {
 	switch {
-	case len(data) >= idPrefixBytes && data[0] == magicID:
+	case len(data) >= idPrefixBytes && data[0] == magicNumericID:
 		short := frame{id: schemaID{"id", fmt.Sprint(binary.BigEndian.Uint32(data[1:]))}, rest: data[idPrefixBytes:]}
 		if short.id.value != "0" || len(data) < longIDPrefixBytes {
 			return []frame{short}
@@ -68,7 +69,7 @@ func prefixFrames(data []byte) []frame {
 		return []frame{{id: schemaID{"GUID", uuidText(data[1:])}, rest: data[guidPrefixBytes:]}}
 	case len(data) >= gluePrefixBytes && data[0] == magicGlue:
 		if compression := data[1]; compression == glueUncompressed || compression == glueZlib {
-			id := schemaID{glueVersion, uuidText(data[2:])}
+			id := schemaID{glueIDKind, uuidText(data[2:])}
 			return []frame{{id: id, rest: data[gluePrefixBytes:], compressed: compression == glueZlib}}
 		}
 	}
@@ -102,9 +103,9 @@ func headerBytes(m *broker.Message, name string) []byte {
 	return data
 }
 
-// skipPrefix continues with payload, which is the end of Text. The bytes before it become a layer, so an edit keeps
+// addPrefixLayer continues with payload, which is the end of Text. The bytes before it become a layer, so an edit keeps
 // them.
-func (b *Body) skipPrefix(payload []byte) {
+func (b *Body) addPrefixLayer(payload []byte) {
 	if prefix := b.Text[:len(b.Text)-len(payload)]; len(prefix) > 0 {
 		b.addLayer("Schema Registry", payload, func(text []byte) ([]byte, error) { return slices.Concat(prefix, text), nil })
 	}
@@ -117,8 +118,8 @@ func (b *Body) unpackFrame(f *frame) error {
 	if !f.compressed || len(f.rest) > len(b.Text) {
 		return nil
 	}
-	b.skipPrefix(f.rest)
-	err := b.decompress("")
+	b.addPrefixLayer(f.rest)
+	err := b.decompress("") // no declared encoding: zlib is recognised by its first bytes
 	f.rest = b.Text
 	return err
 }
@@ -127,11 +128,11 @@ func (b *Body) unpackFrame(f *frame) error {
 // schema.
 func (b *Body) readPrefixedJSON() bool {
 	for _, f := range prefixFrames(b.Text) {
-		inner := *b
-		err := inner.unpackFrame(&f)
+		trial := *b
+		err := trial.unpackFrame(&f)
 		if err == nil && bytes.IndexAny(f.rest, "{[") == 0 && json.Valid(f.rest) {
-			inner.skipPrefix(f.rest)
-			*b = inner
+			trial.addPrefixLayer(f.rest)
+			*b = trial
 			return true
 		}
 	}
@@ -141,9 +142,10 @@ func (b *Body) readPrefixedJSON() bool {
 // isPrefixedJSON reports whether body is JSON behind the id of a schema.
 func isPrefixedJSON(body []byte) bool { return (&Body{Text: body}).readPrefixedJSON() }
 
-// readFramed decodes a body that names its schema by an id. problem matters only if nothing else can read the body
-// either, because the id may have been a coincidence.
-func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
+// readBySchemaID decodes a body that names its schema by an id, and reports whether it did. problem says why an
+// apparent id led nowhere. That id may be a coincidence, so problem should be reported only if no other format reads
+// the body.
+func (b *Body) readBySchemaID(m *broker.Message) (read bool, problem error) {
 	if b.readPrefixedJSON() {
 		return true, nil
 	}
@@ -151,16 +153,16 @@ func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
 		return false, nil
 	}
 	for _, f := range framesOf(m, b.Text) {
-		inner := *b
-		if err := inner.unpackFrame(&f); err != nil {
+		trial := *b
+		if err := trial.unpackFrame(&f); err != nil {
 			return false, err
 		}
-		read, err := inner.readRegistered(f)
+		read, err := trial.readRegistered(f)
 		if !read {
-			read = inner.readFrameWithFiles(m, f)
+			read = trial.readFrameWithFiles(m, f)
 		}
 		if read {
-			*b = inner
+			*b = trial
 			return true, nil
 		}
 		problem = cmp.Or(problem, err)
@@ -171,7 +173,7 @@ func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
 // readRegistered decodes a frame with the schema from the broker's registry. It returns false and no error if there is
 // no registry.
 func (b *Body) readRegistered(f frame) (read bool, err error) {
-	if f.id.kind == glueVersion {
+	if f.id.kind == glueIDKind {
 		return false, fmt.Errorf("it needs the %s %s: add that schema's file to HOLDFAST_SCHEMAS", f.id.kind, f.id.value)
 	}
 	cache := registryOf(b.brokerName)
@@ -197,12 +199,14 @@ func (b *Body) readRegistered(f frame) (read bool, err error) {
 // readFrameWithFiles decodes a frame with the schemas of HOLDFAST_SCHEMAS, and reports whether one of them fits.
 func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
 	isType, payload := f.cutMessageType()
+	// schemasFor may also return a schema of the other format. Only those of protobuf have a descriptor.
 	var protobuf []schema
 	for _, s := range schemasFor(m, "protobuf") {
 		if isType == nil || s.descriptor == nil {
 			continue
 		}
-		if s.confirmed || isType(s.descriptor) { // a confirmed schema is tried whichever type the frame selects
+		// If the user or the message has named a type, it is tried even if the frame selects another.
+		if s.confirmed || isType(s.descriptor) {
 			protobuf = append(protobuf, s)
 		}
 	}
@@ -225,11 +229,11 @@ func (b *Body) readPayload(payload []byte, candidates []schema) bool {
 	if len(payload) > min(len(b.Text), maxBinaryBytes) {
 		return false
 	}
-	inner := *b
-	inner.skipPrefix(payload)
-	if err := inner.readWithOneOf(candidates, anyFormat); err != nil {
+	trial := *b
+	trial.addPrefixLayer(payload)
+	if err := trial.readWithOneOf(candidates, anyFormat); err != nil {
 		return false
 	}
-	*b = inner
+	*b = trial
 	return true
 }

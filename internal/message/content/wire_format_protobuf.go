@@ -20,7 +20,7 @@ type messageMatcher func(protoreflect.MessageDescriptor) bool
 // cutMessageType splits f.rest, the bytes after the schema id, into the selection of a message type and the payload.
 // The matcher is nil if the selection is broken.
 func (f frame) cutMessageType() (messageMatcher, []byte) {
-	if f.id.kind == glueVersion {
+	if f.id.kind == glueIDKind {
 		rank, size := protowire.ConsumeVarint(f.rest)
 		if size < 0 {
 			return nil, nil
@@ -50,8 +50,9 @@ func (f frame) cutMessageType() (messageMatcher, []byte) {
 	return func(d protoreflect.MessageDescriptor) bool { return slices.Equal(messageIndexes(d), indexes) }, payload
 }
 
-// skipIndexes drops the indexes that Apicurio may write after a name. They cannot be the start of the payload: as a
-// protobuf tag, their small count would give the field number 0, which is invalid.
+// skipIndexes drops the indexes that Apicurio may write after a name. A payload could begin with the same bytes, so
+// they count as indexes only if data is not a valid message with them, and is one without them. A count of 0 to 3
+// indexes is never a valid start: as a protobuf tag, it gives the field number 0.
 func skipIndexes(data []byte) []byte {
 	if indexes, rest := cutMessageIndexes(data); indexes != nil && !isProtobufMessage(data) && isProtobufMessage(rest) {
 		return rest
@@ -82,8 +83,8 @@ func hasName(name string) messageMatcher {
 // cutTypeName splits off the type's name as Apicurio writes it: a length, and then a protobuf message whose only field,
 // number 1, is the name. If data does not begin like that, name is "" and rest is data.
 func cutTypeName(data []byte) (name string, rest []byte) {
-	ref, size := protowire.ConsumeBytes(data)
-	field, ok := bytes.CutPrefix(ref, protowire.AppendTag(nil, 1, protowire.BytesType))
+	nameMessage, size := protowire.ConsumeBytes(data)
+	field, ok := bytes.CutPrefix(nameMessage, protowire.AppendTag(nil, 1, protowire.BytesType))
 	name, nameSize := protowire.ConsumeString(field)
 	if !ok || nameSize != len(field) || !protoreflect.Name(name).IsValid() {
 		return "", data
@@ -103,7 +104,7 @@ func cutMessageIndexes(data []byte) (indexes []int, rest []byte) {
 	indexes = make([]int, max(count, 1)) // a count of 0 is short for [0]
 	for i := range count {
 		index, err := binary.ReadVarint(r)
-		if err != nil || index < 0 || index > maxBinaryBytes {
+		if err != nil || index < 0 || index > maxBinaryBytes { // a generous bound, within which the index fits an int
 			return nil, data
 		}
 		indexes[i] = int(index)

@@ -54,7 +54,7 @@ func serveRegistry(t testing.TB) (*httptest.Server, *atomic.Int32) {
 		_ = json.NewEncoder(w).Encode(answers[r.RequestURI])
 	}))
 	t.Cleanup(server.Close)
-	t.Cleanup(func() { registry.Store(nil) })
+	t.Cleanup(func() { defaultRegistry.Store(nil) })
 	client, err := schemaregistry.New(strings.Replace(server.URL, "//", "//s3cret:s3cret@", 1))
 	if err != nil {
 		t.Fatal(err)
@@ -164,7 +164,7 @@ func FuzzWireFormat(f *testing.F) {
 	f.Add([]byte{}, []byte(gluePrefix+"{}"))
 	f.Fuzz(func(t *testing.T, header, body []byte) {
 		b := Body{Text: body}
-		read, _ := b.readFramed(&broker.Message{Headers: map[string]any{schemaIDHeader: header}})
+		read, _ := b.readBySchemaID(&broker.Message{Headers: map[string]any{schemaIDHeader: header}})
 		if read && !json.Valid(b.Text) || !read && string(b.Text) != string(body) {
 			t.Errorf("read %v, as %q", read, b.Text)
 		}

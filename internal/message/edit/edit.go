@@ -32,7 +32,7 @@ func Apply(m *broker.Stored, replay *broker.Action, body []byte, headers map[str
 		}
 	}
 	maps.Copy(edited.Headers, headers)
-	if notParkedByHoldfast {
+	if notParkedByHoldfast { // a message that Holdfast has parked is no wrapper: it has the body that its consumer got
 		now := was
 		now.Body = body
 		now.Headers = edited.Headers
@@ -45,8 +45,8 @@ func Apply(m *broker.Stored, replay *broker.Action, body []byte, headers map[str
 // with its headers and key, in a new body, so an edit of that body can change them. was is the dead letter before the
 // edit, and now is the one after it. followWrapper may add to the headers of now.
 func followWrapper(was, now dlqformat.DeadLetter, replay *broker.Action) {
-	// replay.Stamp has the headers that the replay adds. Take those from the edited wrapper, except for one that the
-	// edit has set directly.
+	// replay.Stamp has the headers that the replay adds. Replace those from the old wrapper with those from the edited
+	// one. If the edit has also set such a header on the dead letter itself, that value wins.
 	for name := range dlqformat.PayloadOf(was).Headers {
 		delete(replay.Stamp, name)
 	}
@@ -68,17 +68,17 @@ func followWrapper(was, now dlqformat.DeadLetter, replay *broker.Action) {
 	}
 }
 
-// Stamp adds headers to the replay of m that say what was edited, and by whom. If m was edited before, what is appended
-// to the earlier description.
-func Stamp(m *broker.Message, replay broker.Action, what, by string) {
+// Stamp adds headers to the replay of m that say what was edited, and by whom. If m was edited before, the new
+// description follows the earlier one.
+func Stamp(m *broker.Message, replay broker.Action, description, by string) {
 	earlier, _ := m.Headers[broker.HeaderEdited].(string)
 	if raw, ok := m.Headers[broker.HeaderEdited].([]byte); ok {
 		earlier = string(raw)
 	}
 	if earlier != "" {
-		what = earlier + "; " + what
+		description = earlier + "; " + description
 	}
-	replay.Stamp[broker.HeaderEdited] = what
+	replay.Stamp[broker.HeaderEdited] = description
 	replay.Stamp[broker.HeaderEditedBy] = by
 }
 

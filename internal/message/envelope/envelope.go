@@ -61,7 +61,7 @@ func Append(b []byte, m *broker.Stored) []byte {
 	}
 	b = appendTime(b, m.Message.Timestamp)
 	b = appendTable(b, m.Message.Headers)
-	b = binary.AppendVarint(b, int64(len(m.Native)))
+	b = binary.AppendVarint(b, int64(len(m.Native))) // Native has the broker's own details about the message
 	for _, name := range slices.Sorted(maps.Keys(m.Native)) {
 		b = appendText(b, name)
 		b = appendText(b, m.Native[name])

@@ -108,7 +108,7 @@ func (r *reader) byte() byte {
 	if b := r.take(1); b != "" {
 		return b[0]
 	}
-	return tagNull
+	return tagNull // the envelope has ended early; as a tag, this makes value read no further
 }
 
 func (r *reader) varint() int64 {

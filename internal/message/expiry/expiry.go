@@ -48,19 +48,19 @@ func IsDelay(queue string) bool {
 	return slices.ContainsFunc(wordPattern.FindAllString(queue, -1), delayWord.MatchString)
 }
 
-// WorkQueue returns the work queue of a retry loop, or "" if that is unclear. A message has expired in the queue delay,
-// and now lies in deadLetterQueue. route is that of delay, and is empty if it is unknown.
+// WorkQueue returns the work queue of a retry loop, or "" if that is unclear. A message has expired in delayQueue, and
+// now lies in deadLetterQueue. route is that of delayQueue, and is empty if it is unknown.
 //
-// For orders.dlq, the work queue is orders if the route leads there. Without a route, it is orders if delay has a name
-// such as orders.retry.5s. Otherwise it is the route's only queue, unless that is a delay queue too.
-func WorkQueue(deadLetterQueue, delay string, route []string) string {
-	namedAfter := queuename.Source(deadLetterQueue)
+// For orders.dlq, the work queue is orders if the route leads there. Without a route, it is orders if delayQueue has a
+// name such as orders.retry.5s. Otherwise it is the route's only queue, unless that is a delay queue too.
+func WorkQueue(deadLetterQueue, delayQueue string, route []string) string {
+	sourceByName := queuename.Source(deadLetterQueue)
 	switch {
-	case slices.Contains(route, namedAfter):
-		return namedAfter
-	case len(route) == 0 && isDelayNameFor(delay, namedAfter):
-		return namedAfter
-	case len(route) == 1 && route[0] != delay && !IsDelay(route[0]):
+	case slices.Contains(route, sourceByName):
+		return sourceByName
+	case len(route) == 0 && isDelayNameFor(delayQueue, sourceByName):
+		return sourceByName
+	case len(route) == 1 && route[0] != delayQueue && !IsDelay(route[0]):
 		return route[0]
 	}
 	return ""

@@ -22,12 +22,12 @@ const (
 // table refers to the members of triage.Entry by their names, and they are read by reflection. This package cannot
 // import triage, which depends on the filter's parser and so on this package.
 var table = []struct {
-	name    string
-	use     Use
-	members []string // the first of these that is not empty has the value
-	also    []string // further members that a filter for this field matches
+	name        string
+	use         Use
+	members     []string // the first of these that is not empty has the value
+	alsoMatched []string // further members that a filter for this field matches
 }{
-	{name: "type", use: Filter | Column, members: []string{"Task", "MessageType"}, also: []string{"ErrorType"}},
+	{name: "type", use: Filter | Column, members: []string{"Task", "MessageType"}, alsoMatched: []string{"ErrorType"}},
 	{name: "key", use: Filter | Column | Single, members: []string{"Key"}},
 	{name: "message_id", use: Column, members: []string{"MessageID"}},
 	{name: "correlation_id", use: Column, members: []string{"CorrelationID"}},
@@ -59,13 +59,13 @@ func Readers[Entry any](use Use) map[string]func(*Entry) []string {
 		if f.use&use == 0 {
 			continue
 		}
-		read := reader[Entry](slices.Concat(f.members, f.also))
-		last := len(f.members) - 1
+		read := reader[Entry](slices.Concat(f.members, f.alsoMatched))
+		lastMember := len(f.members) - 1
 		readers[f.name] = func(e *Entry) []string {
 			values := read(e)
-			// Reduce the values of f.members to the first that is set. Those of f.also follow it.
-			values[last] = cmp.Or(values[:last+1]...)
-			return values[last:]
+			// Reduce the values of f.members to the first that is set. Those of f.alsoMatched follow it.
+			values[lastMember] = cmp.Or(values[:lastMember+1]...)
+			return values[lastMember:]
 		}
 	}
 	return readers

@@ -15,7 +15,8 @@ func NamespaceBefore(name, queue string, exists func(queue string) bool) (namesp
 	if !ok || namespace == "" {
 		return "", false
 	}
-	// A namespace may have hyphens too. For acme-eu-orders, this asks about acme-eu-orders and eu-orders.
+	// A namespace may have hyphens too. So drop one part after another: for acme-eu-orders, this asks about
+	// acme-eu-orders and eu-orders.
 	for rest := name; rest != queue; _, rest, _ = strings.Cut(rest, "-") {
 		if exists(rest) {
 			return "", false

@@ -57,15 +57,15 @@ const (
 )
 
 var (
-	unmistakable = regexp.MustCompile(`(?i)` + wordsWith(sureEvenInWord) + `|` + wordStart + wordsWith(sureAsWord) + wordEnd)
-	suggestive   = regexp.MustCompile(`(?i)^` + wordsWith(hintAtStart) + `[._]|` + wordStart + wordsWith(hintAtEnd) + optionalNoun + `$`)
-	camelCase    = regexp.MustCompile(`([a-z])([A-Z])`)
+	unmistakablePattern = regexp.MustCompile(`(?i)` + wordsWith(sureEvenInWord) + `|` + wordStart + wordsWith(sureAsWord) + wordEnd)
+	hintPattern         = regexp.MustCompile(`(?i)^` + wordsWith(hintAtStart) + `[._]|` + wordStart + wordsWith(hintAtEnd) + optionalNoun + `$`)
+	camelCase           = regexp.MustCompile(`([a-z])([A-Z])`)
 
 	// These match what a dead-letter queue's name adds to the name of its source: .dlq in orders.dlq, dlq. in
 	// dlq.orders, and .dlq.eu in orders.dlq.eu.
-	suffix = regexp.MustCompile(`(?i)` + wordStart + wordsWith(noTrait) + optionalNoun + `$`)
-	prefix = regexp.MustCompile(`(?i)^` + wordsWith(noTrait) + optionalNoun + separator)
-	infix  = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(sureEvenInWord) + `|` + wordsWith(sureAsWord) + `)` + separator + `.*`)
+	suffixPattern = regexp.MustCompile(`(?i)` + wordStart + wordsWith(noTrait) + optionalNoun + `$`)
+	prefixPattern = regexp.MustCompile(`(?i)^` + wordsWith(noTrait) + optionalNoun + separator)
+	infixPattern  = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(sureEvenInWord) + `|` + wordsWith(sureAsWord) + `)` + separator + `.*`)
 )
 
 // wordsWith returns a regular expression for the words that have the trait t.
@@ -84,11 +84,11 @@ func wordsWith(t trait) string {
 func ForFailures(name string) bool {
 	// Drop the ending of SQS's FIFO queues, and read OrdersFailed as Orders.Failed.
 	dotted := camelCase.ReplaceAllString(strings.TrimSuffix(name, ".fifo"), "$1.$2")
-	return Unmistakable(name) || suggestive.MatchString(dotted)
+	return Unmistakable(name) || hintPattern.MatchString(dotted)
 }
 
 // Unmistakable reports whether a name has a word that nobody uses for a work queue, such as dlq.
-func Unmistakable(name string) bool { return unmistakable.MatchString(name) }
+func Unmistakable(name string) bool { return unmistakablePattern.MatchString(name) }
 
 // Conventional reports whether a name is [Unmistakable], or is a library's name for the error queue of a queue that
 // exists, such as orders_error.
@@ -102,11 +102,13 @@ func Conventional(name string, exists func(queue string) bool) bool {
 
 // HasAffix reports whether a name begins or ends with any of the words, whatever their traits. That is weak evidence,
 // so use it together with more, such as a dead-letter route to the queue.
-func HasAffix(name string) bool { return suffix.MatchString(name) || prefix.MatchString(name) }
+func HasAffix(name string) bool {
+	return suffixPattern.MatchString(name) || prefixPattern.MatchString(name)
+}
 
 // Source returns the queue after which a dead-letter queue is named, such as orders for orders.dlq, or "".
 func Source(name string) string {
-	for _, affix := range []*regexp.Regexp{suffix, prefix, infix} {
+	for _, affix := range []*regexp.Regexp{suffixPattern, prefixPattern, infixPattern} {
 		if affix.MatchString(name) {
 			return affix.ReplaceAllString(name, "")
 		}

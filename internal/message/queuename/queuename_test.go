@@ -4,8 +4,8 @@ import "testing"
 
 func TestNames(t *testing.T) {
 	type reading struct {
-		failures, unmistakable bool
-		source, owner          string
+		failures, unmistakablePattern bool
+		source, owner                 string
 	}
 	for name, want := range map[string]reading{
 		"orders":                   {},

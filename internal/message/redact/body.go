@@ -31,11 +31,11 @@ func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
 	switch {
 	case (mayHaveField || mayRepeatHeaders(body)) && json.Valid(text):
 		redactor := r.redactJSON(text)
-		slices.Sort(redactor.hidden)
-		if len(redactor.hidden) == 0 {
+		slices.Sort(redactor.reasons)
+		if len(redactor.reasons) == 0 {
 			return body, nil, nil
 		}
-		return append(redactor.out, text[redactor.copied:]...), slices.Compact(redactor.hidden), redactor.values
+		return append(redactor.out, text[redactor.copied:]...), slices.Compact(redactor.reasons), redactor.values
 	case isBinary || mayHaveField:
 		return []byte(Mask), []string{WholeBody}, []string{string(body)}
 	}
@@ -68,11 +68,11 @@ func (r Rules) mayContainField(body []byte) bool {
 // errors of its decoder.
 type jsonRedactor struct {
 	Rules
-	body           []byte
-	tokens         *json.Decoder
-	out            []byte // the result up to the last mask; the caller appends body[copied:]
-	copied         int
-	hidden, values []string // for each mask, the rule or other reason, and the JSON that it has replaced
+	body            []byte
+	tokens          *json.Decoder
+	out             []byte // the result up to the last mask; the caller appends body[copied:]
+	copied          int
+	reasons, values []string // for each mask, the rule or other reason, and the JSON that it has replaced
 }
 
 // redactJSON runs a jsonRedactor over a valid JSON text, which is assumed to lie at path.
@@ -89,7 +89,7 @@ func (w *jsonRedactor) value(path []string) {
 	switch token, _ := w.tokens.Token(); token := token.(type) {
 	case string:
 		if w.quotesHidden(token) {
-			w.mask(start, quotingText)
+			w.mask(start, reasonQuotesField)
 		}
 	case json.Delim:
 		for w.tokens.More() {
@@ -106,7 +106,7 @@ func (w *jsonRedactor) value(path []string) {
 func (w *jsonRedactor) member(path []string) {
 	key, _ := w.tokens.Token()
 	name, _ := key.(string)
-	if inner, rule := w.enter(path, name); rule != "" {
+	if inner, rule := w.enterOrHide(path, name); rule != "" {
 		w.maskNextValue(rule)
 	} else {
 		w.value(inner)
@@ -126,6 +126,6 @@ func (w *jsonRedactor) mask(start int, rule string) {
 	w.out = append(w.out, w.body[w.copied:start]...)
 	w.out = append(w.out, `"`+Mask+`"`...)
 	w.copied = int(w.tokens.InputOffset())
-	w.hidden = append(w.hidden, rule)
+	w.reasons = append(w.reasons, rule)
 	w.values = append(w.values, string(w.body[start:w.copied]))
 }

@@ -16,9 +16,9 @@ import (
 // can find the value and mask its printed form.
 
 var (
-	// escape matches a backslash escape (a surrogate pair, \uXXXX, or one such as \n), or an HTML entity. It allows any
-	// number of backslashes, because each round of quoting doubles them.
-	escape = regexp.MustCompile(`(?i)^(?:\\+(?:ud[89ab][\da-f]{2}\\+u[\da-f]{4}|u[\da-f]{4}|[nrt"'/])|&#?\w{2,8};)`)
+	// escapePattern matches a backslash escape (a surrogate pair, \uXXXX, or one such as \n), or an HTML entity. It
+	// allows any number of backslashes, because each round of quoting doubles them.
+	escapePattern = regexp.MustCompile(`(?i)^(?:\\+(?:ud[89ab][\da-f]{2}\\+u[\da-f]{4}|u[\da-f]{4}|[nrt"'/])|&#?\w{2,8};)`)
 	// escapedByte matches one byte as \xC3 or %C3 (group 1), or in octal as \303 (group 2).
 	escapedByte = regexp.MustCompile(`^(?:(?:\\+x|%)([[:xdigit:]]{2})|\\+([0-3][0-7]{2}))`)
 	backslashes = regexp.MustCompile(`\\+`)
@@ -56,7 +56,7 @@ func decodeEscape(text string) (decoded string, size int) {
 	if c, size := decodeEscapedBytes(text); size > 0 {
 		return string(c), size
 	}
-	found := escape.FindString(text)
+	found := escapePattern.FindString(text)
 	switch {
 	case strings.HasPrefix(found, "&"):
 		return html.UnescapeString(found), len(found)
@@ -142,7 +142,7 @@ func decodeDecimals(dump string) (data []byte) {
 
 func decodeHex(dump string) (data []byte) {
 	for part := range strings.FieldsSeq(strings.ReplaceAll(dump, "-", " ")) {
-		data, _ = hex.AppendDecode(data, []byte(part))
+		data, _ = hex.AppendDecode(data, []byte(part)) // keeps the bytes before a bad or odd digit
 	}
 	return data
 }

@@ -30,17 +30,17 @@ type Masker struct {
 	// numbers has the numeric values without their signs, which are found in any notation.
 	numbers map[float64]bool
 
-	guessing   bool   // a body could not be decoded, so its hidden values are unknown
-	unreadable string // the first bytes of such bodies, in lower case
-	masksAll   bool   // every text is masked entirely, as when there are too many words to keep
+	hasUnreadableBody bool   // a body could not be decoded, so its hidden values are unknown
+	unreadableBytes   string // the first bytes of such bodies, in lower case
+	masksAll          bool   // every text is masked entirely, as when there are too many words to keep
 
 	harmless func(text string) bool // reports that a text has no hidden values; may be nil
 
 	masksCredentials bool     // it also masks what [textfmt.FindCredentials] finds
 	knownCredentials []string // the credentials that the message itself has
 
-	// found caches the result of findValues for each text, since a message has its error in several places.
-	found map[string][]span
+	// spansByText caches the result of findValues for each text, since a message has its error in several places.
+	spansByText map[string][]span
 
 	// These cache the last result of findCredentials.
 	lastSearched    string
@@ -64,7 +64,7 @@ func (m *Masker) WithCredentials(known []string) *Masker {
 	wider := *m
 	wider.masksCredentials = true
 	wider.knownCredentials = known
-	wider.lastSearched = ""
+	wider.lastSearched = "" // the cached result was for other credentials
 	return &wider
 }
 
@@ -89,7 +89,7 @@ func (m *Masker) findCredentials(text string) []textfmt.Span {
 }
 
 // Empty reports whether m has no hidden values to mask. It may still mask credentials.
-func (m *Masker) Empty() bool { return len(m.words) == 0 && !m.guessing && !m.masksAll }
+func (m *Masker) Empty() bool { return len(m.words) == 0 && !m.hasUnreadableBody && !m.masksAll }
 
 // Mask returns text with [Mask] in the place of each hidden value.
 func (m *Masker) Mask(text string) string {
@@ -98,15 +98,15 @@ func (m *Masker) Mask(text string) string {
 	}
 	spans := m.find(text)
 	var out strings.Builder
-	done := 0 // the end of the masked spans so far, which may overlap
+	maskedUpTo := 0 // the end of the masked spans so far, which may overlap
 	for i, s := range spans {
 		// Spans with at most one byte between them share a mask, unless that byte ends a line.
-		if gap := text[min(done, s.start):s.start]; i == 0 || len(gap) > 1 || gap == "\n" {
+		if gap := text[min(maskedUpTo, s.start):s.start]; i == 0 || len(gap) > 1 || gap == "\n" {
 			out.WriteString(gap + Mask)
 		}
-		done = max(done, s.end)
+		maskedUpTo = max(maskedUpTo, s.end)
 	}
-	return out.String() + text[done:]
+	return out.String() + text[maskedUpTo:]
 }
 
 // Quoted returns the words that [Masker.Mask] takes out of text, with and without their escapes. A caller can use them
@@ -116,9 +116,9 @@ func (m *Masker) Quoted(text string) Words {
 	quoted := Words{}
 	for _, s := range m.find(text) {
 		plain, _ := unescape(text[s.start:s.end])
-		both := strings.ToLower(text[s.start:s.end] + " " + plain)
-		for start, end := range wordSpans(both) {
-			quoted[both[start:end]] = true
+		bothForms := strings.ToLower(text[s.start:s.end] + " " + plain)
+		for start, end := range wordSpans(bothForms) {
+			quoted[bothForms[start:end]] = true
 		}
 	}
 	return quoted

@@ -19,12 +19,12 @@ func (m *Masker) findValues(text string) []span {
 	case m.masksAll, len(text) > maxTextBytes:
 		return []span{{0, len(text)}}
 	}
-	if spans, known := m.found[text]; known {
+	if spans, known := m.spansByText[text]; known {
 		return spans
 	}
-	spans := m.findPlain(text)
+	spans := m.findLiteral(text)
 	if plain, offsets := unescape(text); offsets != nil {
-		for _, s := range m.findPlain(plain) {
+		for _, s := range m.findLiteral(plain) {
 			spans = append(spans, span{offsets[s.start], offsets[s.end]})
 		}
 	}
@@ -33,16 +33,16 @@ func (m *Masker) findValues(text string) []span {
 			spans = append(spans, s)
 		}
 	}
-	if m.found == nil {
-		m.found = map[string][]span{}
+	if m.spansByText == nil {
+		m.spansByText = map[string][]span{}
 	}
-	m.found[text] = spans
+	m.spansByText[text] = spans
 	return spans
 }
 
 // isFromUnreadableBody reports whether the bytes of a dump begin with a piece of a body that could not be decoded.
 func (m *Masker) isFromUnreadableBody(data string) bool {
-	return m.guessing && len(data) >= fragmentSize && strings.Contains(m.unreadable, lowerBytes(data[:fragmentSize]))
+	return m.hasUnreadableBody && len(data) >= fragmentSize && strings.Contains(m.unreadableBytes, lowerBytes(data[:fragmentSize]))
 }
 
 // hasLongValue reports whether the bytes of a dump contain a hidden value. It ignores the shortest matches, which any
@@ -51,17 +51,17 @@ func (m *Masker) hasLongValue(data string) bool {
 	return slices.ContainsFunc(m.findKnown(data, splitWords(data)), func(s span) bool { return s.end-s.start >= minPartBytes })
 }
 
-// findPlain is findValues for a text as it stands, without decoding escapes or dumps.
-func (m *Masker) findPlain(text string) []span {
+// findLiteral is findValues for a text as it stands, without decoding escapes or dumps.
+func (m *Masker) findLiteral(text string) []span {
 	words := splitWords(text)
-	return append(m.findKnown(text, words), m.guess(text, words)...)
+	return append(m.findKnown(text, words), m.guessValues(text, words)...)
 }
 
 // findKnown finds the values that were added to m. words are those of text.
 func (m *Masker) findKnown(text string, words []word) []span {
 	spans := append(m.findFragments(words), m.findNumbers(text)...)
 	for i, w := range words {
-		if m.isValue(text, w) || m.isShortened(text, words[:i+1]) {
+		if m.isHiddenWord(text, w) || m.isShortened(text, words[:i+1]) {
 			spans = append(spans, w.span)
 		}
 		if i > 0 && words[i-1].isNeighbourOf(w) && m.pairs[pairOf(words[i-1], w)] {
@@ -71,9 +71,10 @@ func (m *Masker) findKnown(text string, words []word) []span {
 	return spans
 }
 
-// isValue reports whether the word w of text must be masked by itself. A common word or a single character is masked
-// only in quotes or behind a hidden name. Masking it everywhere would ruin the text, and the gaps would give it away.
-func (m *Masker) isValue(text string, w word) bool {
+// isHiddenWord reports whether the word w of text must be masked by itself. A common word or a single character is
+// masked only in quotes or behind a hidden name. Masking it everywhere would ruin the text, and the gaps would give it
+// away.
+func (m *Masker) isHiddenWord(text string, w word) bool {
 	distinctive, known := m.words[w.key()]
 	if !known {
 		return false
@@ -90,7 +91,7 @@ func (m *Masker) isValue(text string, w word) bool {
 func (m *Masker) followsName(text string, w word) bool {
 	before := strings.ToLower(text[max(0, w.start-maxNameBytes):w.start])
 	before = strings.TrimRight(before, ` :="'\(`)
-	return slices.ContainsFunc(m.rules.names(), func(name string) bool { return strings.HasSuffix(before, name) })
+	return slices.ContainsFunc(m.rules.hiddenNames(), func(name string) bool { return strings.HasSuffix(before, name) })
 }
 
 // isShortened reports whether the last of the words is the beginning or the end of a hidden word that a program has
@@ -144,7 +145,7 @@ func (m *Masker) findNumbers(text string) (spans []span) {
 		}
 		printed := formattedNumber.FindString(text[start:min(len(text), start+maxNumberBytes)])
 		// Plain digits are found as a word.
-		if !isDigits(printed) && (m.isNumber(printed, '.') || m.isNumber(printed, ',')) {
+		if !isDigits(printed) && (m.isHiddenNumber(printed, '.') || m.isHiddenNumber(printed, ',')) {
 			spans = append(spans, span{start, start + len(printed)})
 		}
 		start += len(printed) - 1
@@ -152,8 +153,8 @@ func (m *Masker) findNumbers(text string) (spans []span) {
 	return spans
 }
 
-// isNumber reports whether printed is one of the hidden numbers, if point is its decimal separator.
-func (m *Masker) isNumber(printed string, point rune) bool {
+// isHiddenNumber reports whether printed is one of the hidden numbers, if point is its decimal separator.
+func (m *Masker) isHiddenNumber(printed string, point rune) bool {
 	n, err := strconv.ParseFloat(strings.Map(func(c rune) rune {
 		switch {
 		case c == point:
@@ -171,10 +172,10 @@ func (m *Masker) isNumber(printed string, point rune) bool {
 // Python's File "pay.py", line 55.
 var likelyValue = regexp.MustCompile(`[\pL\pN.+_-]+@[\pL\pN.-]+|\pL*\d(?:[ .,/-]?\d){3,}\w*|(?:"[^"\n]+"|\B'[^'\n]+'|\bb'[^'\n]+')(: ?["'\d{\[(]|, line )?`)
 
-// guess finds what may be a hidden value of a body that could not be decoded: anything that looks like a value, words
-// that occur in the body's bytes, and values behind hidden names.
-func (m *Masker) guess(text string, words []word) (spans []span) {
-	if !m.guessing {
+// guessValues finds what may be a hidden value of a body that could not be decoded: anything that looks like a value,
+// words that occur in the body's bytes, and values behind hidden names.
+func (m *Masker) guessValues(text string, words []word) (spans []span) {
+	if !m.hasUnreadableBody {
 		return nil
 	}
 	for from := 0; ; {
@@ -191,7 +192,7 @@ func (m *Masker) guess(text string, words []word) (spans []span) {
 		from += end
 	}
 	for _, w := range words {
-		if len(w.text) >= minPartBytes && strings.Contains(m.unreadable, w.text) {
+		if len(w.text) >= minPartBytes && strings.Contains(m.unreadableBytes, w.text) {
 			spans = append(spans, w.span)
 		}
 	}

@@ -31,7 +31,7 @@ const (
 // AddBody adds the hidden values of a message's body, and returns the results of [Rules.Message].
 func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, values []string) {
 	body, hidden, values = m.rules.Message(message)
-	named := values // the values of which every word is hidden
+	whollyHidden := values // the values of which every word is hidden
 	switch {
 	case len(values) == 0:
 		return body, hidden, values
@@ -40,21 +40,21 @@ func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, va
 		// is how protobuf without a schema is shown.
 		m.addUnreadable(values[0])
 		if !json.Valid([]byte(values[0])) {
-			named = nil
+			whollyHidden = nil
 		}
-	case slices.Contains(hidden, quotingText):
+	case slices.Contains(hidden, reasonQuotesField):
 		// A whole string was hidden because it quotes a hidden field. That string may be the error itself, whose other
 		// words must stay readable. So take only the quoted field from it.
 		for _, value := range values {
-			m.addEncoded(value, 0)
+			m.addAllValues(value, 0)
 		}
 		// Redact again without such strings, to get the values that are hidden for their own names.
-		onlyNamed := m.rules
-		onlyNamed.onlyNamed = true
-		_, _, named = onlyNamed.Message(message)
+		byNameOnly := m.rules
+		byNameOnly.ignoreQuotedFields = true
+		_, _, whollyHidden = byNameOnly.Message(message)
 	}
-	for _, value := range named {
-		m.addEncoded(value, maxQuoteDepth)
+	for _, value := range whollyHidden {
+		m.addAllValues(value, maxQuoteDepth)
 	}
 	if body.BinaryTree() != nil {
 		m.addBinaryForms(message)
@@ -62,11 +62,11 @@ func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, va
 	return body, hidden, values
 }
 
-// addUnreadable records a body whose hidden values are unknown, so that [Masker.guess] looks for them.
+// addUnreadable records a body whose hidden values are unknown, so that [Masker.guessValues] looks for them.
 func (m *Masker) addUnreadable(data string) {
-	m.guessing = true
-	room := max(0, maxUnreadableBytes-len(m.unreadable))
-	m.unreadable += lowerBytes(data[:min(len(data), room)])
+	m.hasUnreadableBody = true
+	room := max(0, maxUnreadableBytes-len(m.unreadableBytes))
+	m.unreadableBytes += lowerBytes(data[:min(len(data), room)])
 }
 
 // addBinaryForms adds the forms of hidden values that the JSON of a binary format does not show, such as the number
@@ -101,15 +101,15 @@ func (m *Masker) AddHeader(name, text string) {
 	if m.rules.isHiddenHeader(name) {
 		m.add(strings.TrimPrefix(text, authScheme.FindString(text)))
 	} else {
-		m.addDocument(text, 0, headersMember)
+		m.addNamedValues(text, 0, headersSuffix)
 	}
 }
 
-// addEncoded adds all values in a piece of JSON or XML, or else the text itself.
+// addAllValues adds all values in a piece of JSON or XML, or else the text itself.
 //
 // depth counts the JSON strings around value. From a JSON string that seems to quote hidden fields, only those fields
-// are added. At maxQuoteDepth such a string is added whole, so callers pass that depth if every word is hidden.
-func (m *Masker) addEncoded(value string, depth int) {
+// are added. At maxQuoteDepth such a string is added whole.
+func (m *Masker) addAllValues(value string, depth int) {
 	if json.Valid([]byte(value)) {
 		m.addJSON(value, depth)
 		return
@@ -119,7 +119,7 @@ func (m *Masker) addEncoded(value string, depth int) {
 	}
 }
 
-// addJSON is addEncoded for valid JSON.
+// addJSON is addAllValues for valid JSON.
 func (m *Masker) addJSON(value string, depth int) {
 	d := json.NewDecoder(strings.NewReader(value))
 	d.UseNumber()
@@ -137,7 +137,7 @@ func (m *Masker) addJSON(value string, depth int) {
 			case isKey && !likelyValue.MatchString(token):
 				// A key is a name and no value, unless it looks like one, such as an e-mail address.
 			case depth < maxQuoteDepth && (m.rules.mayQuoteField(token) || m.rules.isJSONWithHidden(token)):
-				m.addDocument(token, depth+1)
+				m.addNamedValues(token, depth+1)
 			default:
 				m.add(token)
 			}
@@ -168,22 +168,22 @@ func (m *Masker) addXML(value string) bool {
 	return true
 }
 
-// addDocument adds only those values in text that have a hidden name. The text may be the error itself, whose other
+// addNamedValues adds only those values in text that have a hidden name. The text may be the error itself, whose other
 // words must stay readable. If text is JSON, it is assumed to lie at path.
-func (m *Masker) addDocument(text string, depth int, path ...string) {
+func (m *Masker) addNamedValues(text string, depth int, path ...string) {
 	if json.Valid([]byte(text)) {
 		for _, value := range m.rules.redactJSON([]byte(text), path...).values {
-			m.addEncoded(value, depth)
+			m.addAllValues(value, depth)
 		}
 		return
 	}
-	if len(text) > maxTextBytes {
+	if len(text) > maxTextBytes { // too long to search for names, so all of it counts as hidden
 		m.add(text)
 		return
 	}
 	plain, _ := unescape(text)
 	for _, s := range m.rules.namedValues(plain) {
-		m.addEncoded(plain[s.start:s.end], maxQuoteDepth)
+		m.addAllValues(plain[s.start:s.end], maxQuoteDepth)
 	}
 }
 
@@ -212,7 +212,7 @@ func (m *Masker) add(value string) {
 // addWords adds the words, pairs and fragments of one value. It leaves out the names of hidden fields and headers.
 func (m *Masker) addWords(value string) {
 	var words []word
-	names := m.rules.names()
+	names := m.rules.hiddenNames()
 	for w := range eachWord(value) {
 		if len(words)+len(m.words)+len(m.pairs) > maxWords {
 			m.masksAll = true

@@ -20,8 +20,8 @@ const (
 	// minPartBytes is the length of the shortest part of a value that is looked for, such as the rest of a shortened
 	// word. A part of just this length is weak evidence, so several rules ask for a longer one.
 	minPartBytes = 3
-	// maxGap is the most bytes between two words that count as neighbours.
-	maxGap = 3
+	// maxNeighbourGap is the most bytes between two words that count as neighbours.
+	maxNeighbourGap = 3
 	// maxNameBytes is how far to look back from a word, for a name or an @ before it.
 	maxNameBytes = 64
 )
@@ -41,7 +41,7 @@ func (w word) key() string {
 	return w.text
 }
 
-func (w word) isNeighbourOf(next word) bool { return next.start-w.end <= maxGap }
+func (w word) isNeighbourOf(next word) bool { return next.start-w.end <= maxNeighbourGap }
 
 // pairOf returns the same key for both orders of two words, since 1990-05-17 may be printed as 17.05.1990.
 func pairOf(a, b word) [2]string { return [2]string{min(a.key(), b.key()), max(a.key(), b.key())} }

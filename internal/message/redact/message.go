@@ -18,7 +18,7 @@ import (
 // returns the rules or other reasons that have hidden something, and the hidden values themselves.
 func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []string) {
 	body = content.Decode(m)
-	text := body.Text
+	unredacted := body.Text
 
 	// If decoding has failed, or has only guessed the names of fields, a hidden field could be anywhere. So hide the
 	// whole body.
@@ -27,11 +27,11 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 	}
 	if body.Problem != nil && len(r.fields) > 0 {
 		body.Text = []byte(Mask)
-		return body, []string{WholeBody}, []string{string(text)}
+		return body, []string{WholeBody}, []string{string(unredacted)}
 	}
 
 	tree := body.BinaryTree()
-	if tree != nil && (len(r.fields) > 0 || mayRepeatHeaders(text)) {
+	if tree != nil && (len(r.fields) > 0 || mayRepeatHeaders(unredacted)) { // a binary format that may have something to hide
 		redactor := r.redactTree(tree)
 		for _, v := range redactor.values {
 			values = append(values, string(v.JSON()))
@@ -40,15 +40,15 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 		return body, redactor.hidden, values
 	}
 
-	body.Text, hidden, values = r.redactBody(text)
+	body.Text, hidden, values = r.redactBody(unredacted)
 	if slices.Contains(hidden, WholeBody) { // it is not JSON, but in XML it may be enough to hide single elements
-		if shown, names, elements := r.redactXML(text); len(names) > 0 {
+		if shown, xmlReasons, elements := r.redactXML(unredacted); len(xmlReasons) > 0 {
 			body.Text = shown
-			hidden = names
+			hidden = xmlReasons
 			values = elements
 		}
 	}
-	if inside := r.hiddenInPayload(text, body.Text); len(inside) > 0 {
+	if inside := r.hiddenInPayload(unredacted, body.Text); len(inside) > 0 {
 		body.Text = []byte(Mask)
 		return body, []string{WholeBody}, slices.Concat(values, inside)
 	}
@@ -74,8 +74,8 @@ func (r Rules) hiddenInPayload(text, shown []byte) (values []string) {
 // hidden field also occurs outside those elements, such as in an attribute.
 func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 	var path []string
-	var kept []byte  // like shown, but without the masked elements, whose tags have the hidden names
-	var copied int64 // shown and kept cover text up to this offset
+	var outside []byte // like shown, but without the masked elements, whose tags have the hidden names
+	var copied int64   // shown and outside cover text up to this offset
 	d := content.XMLDecoder(text)
 	if d == nil {
 		return nil, nil, nil
@@ -85,7 +85,7 @@ func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 		token, err := d.Token()
 		switch t := token.(type) {
 		case nil: // the end of the text, or an error
-			if !errors.Is(err, io.EOF) || r.mayContainField(append(kept, text[copied:]...)) {
+			if !errors.Is(err, io.EOF) || r.mayContainField(append(outside, text[copied:]...)) {
 				return nil, nil, nil
 			}
 			slices.Sort(hidden)
@@ -98,7 +98,7 @@ func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 				if err := d.Skip(); err != nil {
 					return nil, nil, nil
 				}
-				kept = append(kept, text[copied:start]...)
+				outside = append(outside, text[copied:start]...)
 				shown = fmt.Appendf(shown, "%s<%s>%s</%[2]s>", text[copied:start], t.Name.Local, Mask)
 				copied = d.InputOffset()
 				path = path[:len(path)-1] // Skip has read the end tag

@@ -9,9 +9,9 @@ import (
 // This file finds hidden values in free text by the names before them, as in card=4111 or <card>4111</card>. A [Masker]
 // needs that where it cannot take the values from a decoded body.
 
-// names returns the names that stand directly before hidden values: those of the headers, and the last name of each
-// field.
-func (r Rules) names() []string {
+// hiddenNames returns the names that stand directly before hidden values: those of the headers, and the last name of
+// each field.
+func (r Rules) hiddenNames() []string {
 	names := slices.Clone(r.headers)
 	for _, path := range r.fields {
 		names = append(names, path[len(path)-1])
@@ -34,7 +34,7 @@ var ignoredValues = []string{"", "null", "none", "nil", "<nil>", "true", "false"
 // such as "email: must be valid" alone.
 func (r Rules) namedValues(text string) (spans []span) {
 	lower := lowerBytes(text)
-	for _, name := range r.names() {
+	for _, name := range r.hiddenNames() {
 		if name == "" {
 			continue
 		}
@@ -62,14 +62,14 @@ func (r Rules) namedValues(text string) (spans []span) {
 // assignedValue returns the span of the value that is assigned to a name which ends at the offset at. The span is empty
 // if no value follows.
 func assignedValue(text string, at int) span {
-	sign := assignment.FindString(text[at:])
-	if sign == "" {
+	operator := assignment.FindString(text[at:])
+	if operator == "" {
 		return span{at, at}
 	}
-	start := at + len(sign)
+	start := at + len(operator)
 	value := printedValue.FindString(text[start:])
 	// A colon, a space and a plain word begin a sentence, as in "email: must be valid".
-	isSentence := sign == ": " && !strings.ContainsAny(value, `"'{([@`+digits)
+	isSentence := operator == ": " && !strings.ContainsAny(value, `"'{([@`+digits)
 	switch {
 	case value == "", isSentence:
 		return span{at, at}

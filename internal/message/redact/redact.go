@@ -33,9 +33,9 @@ type Rules struct {
 
 	// quoteDepth counts the JSON strings around the document that is being read. A string may quote a whole document.
 	quoteDepth int
-	// onlyNamed leaves a string visible although it seems to quote a hidden field. [Masker.AddBody] sets it to get just
-	// the values that are hidden for their own names.
-	onlyNamed bool
+	// ignoreQuotedFields leaves a string visible although it seems to quote a hidden field. [Masker.AddBody] sets it to
+	// get just the values that are hidden for their own names.
+	ignoreQuotedFields bool
 }
 
 // New returns the rules for some headers, and for some fields of bodies, such as card or customer.email.
@@ -54,26 +54,26 @@ func New(headers, fields []string) (r Rules) {
 // Names returns the names in a path, in lower case. It leaves out *, $ and the indexes of lists, since a rule matches
 // at any depth and in every item.
 func Names(path string) []string {
-	isNoName := func(step string) bool { return strings.Trim(step, "*$0123456789") == "" }
-	return slices.DeleteFunc(strings.Split(strings.ToLower(path), "."), isNoName)
+	isWildcardOrIndex := func(step string) bool { return strings.Trim(step, "*$0123456789") == "" }
+	return slices.DeleteFunc(strings.Split(strings.ToLower(path), "."), isWildcardOrIndex)
 }
 
 // Header reports whether a header must be hidden: for its name, or because its value seems to contain a hidden field or
 // header. text is the value as people read it. Celery, for example, copies a task's arguments into a header.
 func (r Rules) Header(name string, value any, text string) bool {
-	ownName, isHoldfasts := strings.CutPrefix(name, broker.HeaderPrefix)
+	shortName, hasHoldfastPrefix := strings.CutPrefix(name, broker.HeaderPrefix)
 	switch {
-	case isHoldfasts && ownName == "unreadable":
+	case hasHoldfastPrefix && shortName == "unreadable":
 		// The RabbitMQ driver keeps the raw bytes of headers that it cannot parse here. They may contain any header.
 		return true
-	case isHoldfasts && ownName != "aside", name == "x-death":
+	case hasHoldfastPrefix && shortName != "aside", name == "x-death":
 		// Holdfast's and RabbitMQ's records of a failure are hidden only if a rule names them. x-holdfast-aside is
 		// searched like any other header, because it carries the producer's headers that RabbitMQ would refuse on a copy.
 		return slices.Contains(r.headers, strings.ToLower(name))
 	}
 	return r.isHiddenHeader(name) ||
 		r.mayQuoteField(text) ||
-		r.isJSONWithHidden(text, headersMember) ||
+		r.isJSONWithHidden(text, headersSuffix) ||
 		r.hasNestedHeader(reflect.ValueOf(value)) ||
 		r.assignsHiddenHeader(text)
 }
@@ -89,14 +89,14 @@ func (r Rules) assignsHiddenHeader(text string) bool {
 const maxQuoteDepth = 3
 
 // isJSONWithHidden reports whether text is a JSON object or list with something to hide. path is where the document is
-// assumed to lie: under headersMember, its members count as headers.
+// assumed to lie: under headersSuffix, its members count as headers.
 func (r Rules) isJSONWithHidden(text string, path ...string) bool {
 	isContainer := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
 	if !isContainer || !json.Valid([]byte(text)) {
 		return false
 	}
 	r.quoteDepth++ // r is a copy
-	return r.quoteDepth > maxQuoteDepth || len(r.redactJSON([]byte(text), path...).hidden) > 0
+	return r.quoteDepth > maxQuoteDepth || len(r.redactJSON([]byte(text), path...).reasons) > 0
 }
 
 func (r Rules) isHiddenHeader(name string) bool {
@@ -123,7 +123,7 @@ func (r Rules) hasNestedHeader(v reflect.Value) bool {
 // mayQuoteField reports whether text may be a printed object with a hidden field, in any syntax. It looks for the
 // field's name as an XML tag, or followed by punctuation, as in card= or 'card':.
 func (r Rules) mayQuoteField(text string) bool {
-	if len(r.fields) == 0 || r.onlyNamed {
+	if len(r.fields) == 0 || r.ignoreQuotedFields {
 		return false
 	}
 	text = strings.ToLower(text)
@@ -132,7 +132,7 @@ func (r Rules) mayQuoteField(text string) bool {
 		if strings.Contains(text, "<"+name) {
 			return true
 		}
-		for _, after := range strings.Split(text, name)[1:] {
+		for _, after := range strings.Split(text, name)[1:] { // what follows each occurrence of the name
 			after = strings.TrimLeft(after, " \t")
 			if after != "" && strings.IndexByte(`"'\=:[]%>&`, after[0]) >= 0 {
 				return true
@@ -145,8 +145,9 @@ func (r Rules) mayQuoteField(text string) bool {
 // maxPathDepth bounds the time that one body takes. A value with more names in its path is hidden.
 const maxPathDepth = 64
 
-// matchingRule returns the rule that hides the value at path, or "". A rule must end with the last name of path, and
-// its other names must occur before that, in order. So customer.email also hides customer.home.email.
+// matchingRule returns the rule that hides the value at path, another reason to hide it, or "". A rule must end with
+// the last name of path, and its other names must occur before that, in order. So customer.email also hides
+// customer.home.email.
 func (r Rules) matchingRule(path []string) (rule string) {
 	if len(path) > maxPathDepth {
 		return "what is nested too deeply"
@@ -165,11 +166,11 @@ func (r Rules) matchingRule(path []string) (rule string) {
 	return ""
 }
 
-// enter steps from path into the member with this name. It returns the member's path, or else the rule that hides it. A
-// name with dots counts as several names.
-func (r Rules) enter(path []string, name string) (inner []string, rule string) {
+// enterOrHide steps from path into the member with this name. It returns the member's path, or else the rule or other
+// reason that hides it. A name with dots counts as several names.
+func (r Rules) enterOrHide(path []string, name string) (inner []string, rule string) {
 	// A body may repeat the message's headers, as in {"headers":{"Cookie":"…"}}.
-	holdsHeaders := func(outer string) bool { return strings.HasSuffix(outer, headersMember) }
+	holdsHeaders := func(outer string) bool { return strings.HasSuffix(outer, headersSuffix) }
 	if r.isHiddenHeader(name) && slices.ContainsFunc(path, holdsHeaders) {
 		return nil, "a header in the body"
 	}
@@ -182,8 +183,8 @@ func (r Rules) enter(path []string, name string) (inner []string, rule string) {
 	return path, ""
 }
 
-// quotingText is the reason for hiding a whole string that seems to quote a hidden field or header.
-const quotingText = "a text that contains a hidden field"
+// reasonQuotesField is the reason for hiding a whole string that seems to quote a hidden field or header.
+const reasonQuotesField = "a text that contains a hidden field"
 
 // quotesHidden reports whether a string in a body seems to quote a hidden field, or is JSON with a hidden header.
 func (r Rules) quotesHidden(text string) bool {
@@ -193,9 +194,9 @@ func (r Rules) quotesHidden(text string) bool {
 	return mayRepeatHeaders([]byte(text)) && r.isJSONWithHidden(text)
 }
 
-// headersMember is the end of a name such as headers or originalHeaders. The members within such a member count as
+// headersSuffix is the end of a name such as headers or originalHeaders. The members within such a member count as
 // headers.
-const headersMember = "headers"
+const headersSuffix = "headers"
 
 // Empty reports whether the user has named nothing to hide. Headers with credentials are hidden even then.
 func (r Rules) Empty() bool { return len(r.headers)+len(r.fields) == 0 }
@@ -218,5 +219,5 @@ func (r Rules) MayHide(path, value string) bool {
 	return slices.ContainsFunc(r.fields, mayMatch) ||
 		slices.ContainsFunc(Names(path), r.isHiddenHeader) ||
 		r.mayQuoteField(value) ||
-		r.isJSONWithHidden(value, headersMember)
+		r.isJSONWithHidden(value, headersSuffix)
 }

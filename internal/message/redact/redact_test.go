@@ -46,9 +46,9 @@ func TestBody(t *testing.T) {
 // With \u escapes, each level of quoting adds only a few bytes. Reading all levels took time and memory for a whole body each.
 func TestBody_reads_only_a_few_documents_that_quote_each_other(t *testing.T) {
 	t.Parallel()
-	escape, body := strings.NewReplacer(`\`, `\u005c`, `"`, `\u0022`), `{"headers":{}}`
+	escapePattern, body := strings.NewReplacer(`\`, `\u005c`, `"`, `\u0022`), `{"headers":{}}`
 	for level := 1; level <= 20; level++ {
-		body = `["` + escape.Replace(body) + `"]`
+		body = `["` + escapePattern.Replace(body) + `"]`
 		want := body
 		if level > 3 {
 			want = `["(hidden)"]`

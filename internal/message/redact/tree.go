@@ -26,15 +26,16 @@ func (r Rules) redactTree(tree *content.Value) *treeRedactor {
 func (w *treeRedactor) value(v *content.Value, path []string) {
 	var rule string
 	if v.Branch != "" { // the type that an Avro union has taken, which a rule may name too
-		path, rule = w.enter(path, v.Branch)
+		path, rule = w.enterOrHide(path, v.Branch)
 	}
 	switch {
 	case rule != "":
 		w.mask(v, rule)
-	case len(w.fields) > 0 && (v.Unnamed || v.Kind == content.Unreadable): // it may be, or contain, a hidden field
+	case len(w.fields) > 0 && (v.Unnamed || v.Kind == content.Unreadable):
+		// A field that the schema does not name, or that could not be decoded, may be or contain a hidden field.
 		w.mask(v, "a field that could not be read")
 	case v.Kind == content.String && (w.quotesHidden(v.Text) || w.quotesHidden(v.Encoded)):
-		w.mask(v, quotingText)
+		w.mask(v, reasonQuotesField)
 	default:
 		w.children(v, path)
 	}
@@ -55,13 +56,13 @@ func (w *treeRedactor) children(v *content.Value, path []string) {
 	}
 }
 
-// enterMember is [Rules.enter] for all names of a protobuf field, one after another, so that a rule may use any of
-// them.
+// enterMember is [Rules.enterOrHide] for all names of a protobuf field, one after another, so that a rule may use any
+// of them.
 func (w *treeRedactor) enterMember(path []string, member *content.Value) (inner []string, rule string) {
-	inner, rule = w.enter(path, member.Name)
+	inner, rule = w.enterOrHide(path, member.Name)
 	for _, name := range member.OtherNames() {
 		if rule == "" {
-			inner, rule = w.enter(inner, name)
+			inner, rule = w.enterOrHide(inner, name)
 		}
 	}
 	return inner, rule

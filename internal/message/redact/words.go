@@ -25,7 +25,7 @@ func (r Rules) AddWords(to Words, value string) {
 	}
 	var tree any
 	if err := json.Unmarshal([]byte(value), &tree); err == nil {
-		texts = append(texts, fmt.Sprint(tree))
+		texts = append(texts, fmt.Sprint(tree)) // prints the strings without JSON's escapes
 	}
 	names := slices.Concat(r.fields...)
 	for _, text := range slices.Compact(texts) {
@@ -40,17 +40,17 @@ func (r Rules) AddWords(to Words, value string) {
 // Mask returns text with [Mask] in place of the words. Words with at most one byte between them share a mask.
 func (w Words) Mask(text string) string {
 	var out strings.Builder
-	done := 0 // the end of the last masked word
+	maskedUpTo := 0 // the end of the last masked word
 	for start, end := range wordSpans(text) {
 		if !w[strings.ToLower(text[start:end])] {
 			continue
 		}
-		if gap := text[min(done, start):start]; done == 0 || len(gap) > 1 {
+		if gap := text[min(maskedUpTo, start):start]; maskedUpTo == 0 || len(gap) > 1 {
 			out.WriteString(gap + Mask)
 		}
-		done = end
+		maskedUpTo = end
 	}
-	return out.String() + text[done:]
+	return out.String() + text[maskedUpTo:]
 }
 
 func isWordPart(c rune) bool {
@@ -69,12 +69,12 @@ func wordSpansOfAtLeast(text string, minBytes int) iter.Seq2[int, int] {
 		for at := 0; at <= len(text); {
 			c, size := utf8.DecodeRuneInString(text[at:])
 			next := at + max(size, 1) // size is 0 at the end of the text, which ends the last word
-			isOwnWord := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
-			if isOwnWord || !isWordPart(c) {
+			isWordByItself := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
+			if isWordByItself || !isWordPart(c) {
 				if at-start >= minBytes && !yield(start, at) {
 					return
 				}
-				if isOwnWord && !yield(at, next) {
+				if isWordByItself && !yield(at, next) {
 					return
 				}
 				start = next

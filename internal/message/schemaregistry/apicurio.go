@@ -19,7 +19,7 @@ type apicurio struct {
 	v2  bool // version 2 of the API, and not 3
 }
 
-// byID takes the kind globalId or contentId.
+// byID takes the kind globalId or contentId, and fetches a path such as /ids/globalIds/7.
 func (a apicurio) byID(kind, id string) fetcher {
 	return a.fetcher("/ids/"+kind+"s/"+id, "")
 }

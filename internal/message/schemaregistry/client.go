@@ -58,9 +58,9 @@ func (c *Client) Schema(ctx context.Context, kind, id string) (format, text stri
 	if err != nil {
 		return "", "", nil, err
 	}
-	web := httpClient(conf.tls)
-	defer web.CloseIdleConnections()
-	fetch, err := c.fetcherFor(ctx, conf, web, kind, id)
+	httpClient := newHTTPClient(conf.tls)
+	defer httpClient.CloseIdleConnections()
+	fetch, err := c.fetcherFor(ctx, conf, httpClient, kind, id)
 	if err != nil {
 		return "", "", nil, err
 	}
@@ -70,28 +70,28 @@ func (c *Client) Schema(ctx context.Context, kind, id string) (format, text stri
 	}
 	references, err = c.fetchReferences(ctx, root.references)
 	if err == nil && root.format == sr.TypeProtobuf {
-		root.text, references, err = describeProtobuf(root.text, references)
+		root.text, references, err = toDescriptors(root.text, references)
 	}
 	return root.format.String(), root.text, references, err
 }
 
 // fetcherFor chooses the API that can look up this kind of id. Confluent's has ids of 32 bits and GUIDs. The other
 // kinds need Apicurio's own API.
-func (c *Client) fetcherFor(ctx context.Context, conf *config, web *http.Client, kind, id string) (fetcher, error) {
+func (c *Client) fetcherFor(ctx context.Context, conf *config, httpClient *http.Client, kind, id string) (fetcher, error) {
 	header, err := c.requestHeader(ctx, conf)
 	if err != nil {
 		return nil, err
 	}
 	isConfluentKind := kind == "id" || kind == "GUID"
 	if isConfluentKind && !conf.onlyApicurio {
-		api, err := newAPI(conf.base, web, header)
+		api, err := newAPI(conf.base, httpClient, header)
 		return confluent{api}.byID(kind, id), err
 	}
 	if conf.apicurioBase == "" || kind == "GUID" {
 		return nil, errors.New("this registry has no such ids: for Apicurio, end the URL with /apis/registry/v2 or /apis/registry/v3")
 	}
 	header.Set("Accept", "*/*") // the client library would ask for Confluent's media type
-	api, err := newAPI(conf.apicurioBase, web, header)
+	api, err := newAPI(conf.apicurioBase, httpClient, header)
 	return apicurio{api: api, v2: conf.isApicurioV2()}.byID(conf.apicurioKind(kind), id), err
 }
 

@@ -207,7 +207,7 @@ func TestNew_refuses_a_wrong_URL_without_showing_it(t *testing.T) {
 func FuzzProtobufSource(f *testing.F) {
 	f.Add(orderProto)
 	f.Fuzz(func(t *testing.T, source string) {
-		described, _, err := describeProtobuf(source, map[string]string{})
+		described, _, err := toDescriptors(source, map[string]string{})
 		if _, again := parseProtobuf(rootName, described); err == nil && again != nil {
 			t.Errorf("its descriptor cannot be read: %v", again)
 		}

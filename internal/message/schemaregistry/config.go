@@ -82,9 +82,9 @@ func (c *config) checkParameters(scheme string) error {
 			return fmt.Errorf("%s needs https://", name)
 		}
 	}
-	kind := c.query.Get(paramApicurioID)
-	isUsable := c.onlyApicurio && (kind == "globalId" || kind == "contentId")
-	if kind != "" && !isUsable {
+	idKind := c.query.Get(paramApicurioID)
+	idKindApplies := c.onlyApicurio && (idKind == "globalId" || idKind == "contentId")
+	if idKind != "" && !idKindApplies {
 		return errors.New("apicurio_id must be globalId or contentId, and needs a path such as /apis/registry/v3")
 	}
 	return nil

@@ -22,8 +22,8 @@ import (
 const maxAnswerBytes = 1 << 20
 
 // newAPI returns a client for the API at base, which adds header to each request.
-func newAPI(base string, web *http.Client, header http.Header) (*sr.Client, error) {
-	return sr.NewClient(sr.URLs(base), sr.HTTPClient(web), sr.UserAgent("holdfast"), sr.PreReq(func(r *http.Request) error {
+func newAPI(base string, httpClient *http.Client, header http.Header) (*sr.Client, error) {
+	return sr.NewClient(sr.URLs(base), sr.HTTPClient(httpClient), sr.UserAgent("holdfast"), sr.PreReq(func(r *http.Request) error {
 		maps.Copy(r.Header, header)
 		return nil
 	}))
@@ -36,7 +36,7 @@ func (c *Client) requestHeader(ctx context.Context, conf *config) (http.Header, 
 	secret, _ := conf.login.Password()
 	switch {
 	case conf.query.Has(paramTokenURL):
-		if err := c.renewToken(ctx, conf, user, secret); err != nil {
+		if err := c.ensureToken(ctx, conf, user, secret); err != nil {
 			return nil, fmt.Errorf("oauth_token_url gives no token: %w", err)
 		}
 		header.Set("Authorization", "Bearer "+c.token.AccessToken)
@@ -48,8 +48,8 @@ func (c *Client) requestHeader(ctx context.Context, conf *config) (http.Header, 
 	return header, nil
 }
 
-// renewToken gets an OAuth token with the client credentials grant, unless the cached one is still valid.
-func (c *Client) renewToken(ctx context.Context, conf *config, id, secret string) error {
+// ensureToken gets an OAuth token with the client credentials grant, unless the cached one is still valid.
+func (c *Client) ensureToken(ctx context.Context, conf *config, id, secret string) error {
 	if c.token.Valid() {
 		return nil
 	}
@@ -63,16 +63,16 @@ func (c *Client) renewToken(ctx context.Context, conf *config, id, secret string
 	if err != nil {
 		return err
 	}
-	web := httpClient(issuerTLS)
-	defer web.CloseIdleConnections()
+	httpClient := newHTTPClient(issuerTLS)
+	defer httpClient.CloseIdleConnections()
 	grant := clientcredentials.Config{
 		ClientID: id, ClientSecret: secret, TokenURL: query.Get(paramTokenURL), Scopes: strings.Fields(query.Get(paramScope)),
 	}
-	c.token, err = grant.Token(context.WithValue(ctx, oauth2.HTTPClient, web))
+	c.token, err = grant.Token(context.WithValue(ctx, oauth2.HTTPClient, httpClient))
 	return c.handleError(err)
 }
 
-func httpClient(conf *tls.Config) *http.Client {
+func newHTTPClient(conf *tls.Config) *http.Client {
 	return &http.Client{Transport: boundedTransport{&http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf}}}
 }
 

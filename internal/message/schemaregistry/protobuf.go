@@ -19,9 +19,9 @@ import (
 // rootName is the file name that the requested schema gets. A registry supplies names only for its imports.
 const rootName = "(root)"
 
-// describeProtobuf turns a schema and its imports into file descriptors in Base64, as package content expects them. It
+// toDescriptors turns a schema and its imports into file descriptors in Base64, as package content expects them. It
 // does not link them, because a registry leaves out the imports that serializers have built in.
-func describeProtobuf(root string, imports map[string]string) (string, map[string]string, error) {
+func toDescriptors(root string, imports map[string]string) (string, map[string]string, error) {
 	texts := maps.Clone(imports)
 	texts[rootName] = root
 	files := map[string]*descriptorpb.FileDescriptorProto{}

@@ -24,6 +24,7 @@ func Mark(c *broker.Capture, fingerprint string) {
 		return // keep the earlier fingerprint
 	}
 	c.Error = MarkedError(fingerprint)
+	// The other fields that are derived from an error must go too.
 	c.ErrorSHA256 = ""
 	c.Cause = ""
 	c.FirstError = HiddenError

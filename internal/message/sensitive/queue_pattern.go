@@ -39,10 +39,10 @@ func (p QueuePattern) AsTopicList() string {
 // MatchesListOf compares a pattern for a list of topics with a queue by their consumer group alone. For the pattern
 // a?b/g, it returns a,b/g if queue is */g or has several topics, such as b,c/g. Otherwise it returns "".
 func (p QueuePattern) MatchesListOf(queue string) string {
-	topics, _, _ := strings.Cut(p.AsTopicList(), "/")
+	patternTopics, _, _ := strings.Cut(p.AsTopicList(), "/")
 	queueTopics, group, _ := strings.Cut(queue, "/")
-	isList := queueTopics == "*" || isTopicList(queue)
-	if list := topics + "/" + group; topics != "" && isList && p.Matches(list) {
+	queueIsList := queueTopics == "*" || isTopicList(queue)
+	if list := patternTopics + "/" + group; patternTopics != "" && queueIsList && p.Matches(list) {
 		return list
 	}
 	return ""

@@ -96,7 +96,7 @@ var ErrKeyless = errors.New("this broker has no routing keys: give secret messag
 // Check returns an error if a pattern is invalid. It returns [ErrKeyless] if all patterns are for routing keys, and the
 // driver's broker has none.
 func Check(patterns []string, driver any) error {
-	r, err := Parse(patterns)
+	r, err := Parse(patterns) // after an error, r is empty
 	if r.HasKeys() && len(r.queues) == 0 && Keyless(driver) {
 		return ErrKeyless
 	}
@@ -130,8 +130,8 @@ func (r Rule) CoversPart(queue string) bool {
 // coversTopic handles a message from a Kafka queue of several topics, which gives its queue as */GROUP. It reports
 // whether the rule covers TOPIC/GROUP for the message's own topic.
 func (r Rule) coversTopic(from broker.Origin) bool {
-	group, listed := strings.CutPrefix(from.Queue, "*/")
-	return listed && r.Covers(from.Exchange+"/"+group)
+	group, fromSeveralTopics := strings.CutPrefix(from.Queue, "*/")
+	return fromSeveralTopics && r.Covers(from.Exchange+"/"+group)
 }
 
 // Match reports whether a message with this origin and these headers is secret.

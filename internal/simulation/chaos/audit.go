@@ -70,8 +70,9 @@ func (r *run) collectParked(ctx context.Context) error {
 		return r.storeServer.collect(ctx, r.ledger)
 	}
 	return r.withDriver(ctx, func(d driver) error {
-		parked, _ := d.ParkedPlace(r.sandbox().queue())
-		_, err := d.Sift(ctx, parked, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		parkedQueue, _ := d.ParkedPlace(r.sandbox().queue())
+		// Sift scans the queue, and the callback says what becomes of each message.
+		_, err := d.Sift(ctx, parkedQueue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			r.ledger.recordParked(m)
 			return broker.Action{Verb: broker.VerbDrop}, nil
 		})

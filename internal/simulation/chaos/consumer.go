@@ -30,9 +30,9 @@ const (
 	prefetch    = 20
 )
 
-// policy is the consumers' retry policy, with short waits and the default limit of crashes. Ladder is the backoff, and
-// Hold is the wait of a message that the handler postpones with [holdfast.Hold].
-var policy = holdfast.Policy{
+// retryPolicy is the consumers' retry policy, with short waits and the default limit of crashes. Ladder is the backoff,
+// and Hold is the wait of a message that the handler postpones with [holdfast.Hold].
+var retryPolicy = holdfast.Policy{
 	Ladder:  []time.Duration{100 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond},
 	Hold:    500 * time.Millisecond,
 	Timeout: 2 * time.Second,
@@ -43,7 +43,7 @@ var policy = holdfast.Policy{
 type childConfig struct {
 	URL   string // of the broker
 	Name  string // of the run
-	Proxy string // the result of [proxyNodes]
+	Proxy string // the result of [routeThroughProxy]
 }
 
 func (c childConfig) envEntry() string {
@@ -76,7 +76,7 @@ func Consume(ctx context.Context, getenv func(string) string, out io.Writer) err
 	defer driver.Close()
 	h := &handler{out: json.NewEncoder(out)}
 	c, err := holdfast.NewConsumer(driver, holdfast.ConsumerConfig{
-		Queue: sandbox.queue(), Handler: h.handle, Policy: policy, Concurrency: concurrency, Prefetch: prefetch,
+		Queue: sandbox.queue(), Handler: h.handle, Policy: retryPolicy, Concurrency: concurrency, Prefetch: prefetch,
 		Observer: holdfast.Observers(), // log nothing: the failures are deliberate, and stderr must show why the process ended
 	})
 	if err != nil {
@@ -103,10 +103,10 @@ func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
 	switch {
 	case err != nil: // the ledger would miss this call, so the message must not be acknowledged
 		os.Exit(supervise.CrashCode)
-	case body.Kind == killer:
+	case body.Kind == kindKiller:
 		os.Exit(supervise.CrashCode)
-	case body.Kind == hanging && verdict != nil:
-		time.Sleep(policy.Timeout + 3*time.Second) // so long that the consumer stops waiting for this call
+	case body.Kind == kindHanging && verdict != nil:
+		time.Sleep(retryPolicy.Timeout + 3*time.Second) // so long that the consumer stops waiting for this call
 	}
 	return verdict
 }
@@ -116,12 +116,12 @@ func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
 func (k messageKind) verdict(m *holdfast.Message) error {
 	failure := errors.New("a " + string(k) + " message fails on purpose")
 	switch {
-	case k == held && m.Lap == 0:
+	case k == kindHeld && m.Lap == 0:
 		return holdfast.Hold(failure)
-	case k == killer,
-		k == flaky && m.Attempt <= 2,
-		k == hanging && m.Attempt == 1,
-		k == bad && m.Headers[broker.HeaderReplayID] == nil: // it has not been replayed yet
+	case k == kindKiller,
+		k == kindFlaky && m.Attempt <= 2,
+		k == kindHanging && m.Attempt == 1,
+		k == kindBad && m.Headers[broker.HeaderReplayID] == nil: // it has not been replayed yet
 		return failure
 	default:
 		return nil

@@ -11,7 +11,7 @@ import (
 
 // runFaults causes one fault after another, in rounds. Each round has every possible fault once, in random order. A
 // signal lets the current fault finish, because messages could not be handled or parked while a fault remains in place.
-func (r *run) runFaults(ctx, signal context.Context) error {
+func (r *run) runFaults(ctx, signalCtx context.Context) error {
 	for _, f := range faults {
 		if why := r.skipReason(f); why != "" {
 			r.report.Skipped[f.name] = why
@@ -27,7 +27,7 @@ func (r *run) runFaults(ctx, signal context.Context) error {
 	var round []fault // the rest of the current round
 	caused := 0
 	for r.wantsMore(caused, time.Since(began)) {
-		if signal.Err() != nil {
+		if signalCtx.Err() != nil {
 			return errSignal
 		}
 		if len(round) == 0 {

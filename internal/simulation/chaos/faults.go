@@ -38,8 +38,12 @@ const (
 var faults = []fault{
 	{"kill", (*run).kill},
 	{"deploy", (*run).deploy},
-	{"crash", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, killer, noPadding) }},
-	{"hang", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, hanging, noPadding) }},
+	{"crash", func(r *run, ctx context.Context, _ *rand.Rand) error {
+		return r.sendAndAwait(ctx, kindKiller, noPadding)
+	}},
+	{"hang", func(r *run, ctx context.Context, _ *rand.Rand) error {
+		return r.sendAndAwait(ctx, kindHanging, noPadding)
+	}},
 	{"oversize", (*run).oversize},
 	{"cut", (*run).cut},
 	{"silence", (*run).silence},
@@ -119,6 +123,7 @@ func (r *run) runUserCommand(ctx context.Context, name string) error {
 	cmd := shell(r.Commands[name])
 	cmd.Env = append(os.Environ(), "HOLDFAST_CHAOS_NAME="+r.report.Name, "HOLDFAST_CHAOS_QUEUE="+r.sandbox().queue())
 	if cluster, ok := r.sandbox().(clusterSandbox); ok {
+		// The fault's count so far picks among the possible nodes, so that a repetition may hit another one.
 		var node int32
 		if err := r.retry(ctx, "find the node for "+name, func() (err error) {
 			node, err = cluster.nodeFor(ctx, name, r.report.Faults[name].Count)
@@ -198,7 +203,7 @@ func (r *run) oversize(ctx context.Context, _ *rand.Rand) error {
 		return err
 	}
 	const overhead = 200 // bytes that are left for the rest of the message, so that the broker accepts it
-	return r.sendAndAwait(ctx, bad, max(0, size-overhead))
+	return r.sendAndAwait(ctx, kindBad, max(0, size-overhead))
 }
 
 // deleteParked deletes the queue of the parked (finally failed) messages, and checks that a message can be parked
@@ -210,19 +215,19 @@ func (r *run) deleteParked(ctx context.Context, _ *rand.Rand) error {
 		return err
 	}
 	if r.ledger.account().Lost.Count > 0 {
-		return errLoss
+		return errAlreadyLost
 	}
 	err := r.sandbox().deleteParked(ctx)
 	r.stopProducer = background(ctx, r.produce)
 	if err != nil {
 		return err
 	}
-	err = r.sendAndAwait(ctx, bad, noPadding)
+	err = r.sendAndAwait(ctx, kindBad, noPadding)
 	r.declaredAt = time.Now() // a consumer has declared the queue again
 	return err
 }
 
-var errLoss = errors.New("messages are missing already")
+var errAlreadyLost = errors.New("messages are missing already")
 
 // fillParked makes the broker refuse to park messages for a few seconds.
 func (r *run) fillParked(ctx context.Context, rng *rand.Rand) error {

@@ -18,18 +18,18 @@ import (
 type messageKind string
 
 const (
-	good    messageKind = "good"    // succeeds at once
-	flaky   messageKind = "flaky"   // fails twice
-	held    messageKind = "held"    // is postponed once, with holdfast.Hold
-	bad     messageKind = "bad"     // fails until it has been parked and replayed
-	hanging messageKind = "hanging" // its first attempt outlasts the timeout
-	killer  messageKind = "killer"  // ends the process
+	kindGood    messageKind = "good"    // succeeds at once
+	kindFlaky   messageKind = "flaky"   // fails twice
+	kindHeld    messageKind = "held"    // is postponed once, with holdfast.Hold
+	kindBad     messageKind = "bad"     // fails until it has been parked and replayed
+	kindHanging messageKind = "hanging" // its first attempt outlasts the timeout
+	kindKiller  messageKind = "killer"  // ends the process
 )
 
 // expectedReason is the only reason for which a message of this kind may be parked. It is empty if the message must not
 // be parked at all.
 func (k messageKind) expectedReason() broker.Reason {
-	return map[messageKind]broker.Reason{bad: broker.ReasonExhausted, killer: broker.ReasonCrashLoop}[k]
+	return map[messageKind]broker.Reason{kindBad: broker.ReasonExhausted, kindKiller: broker.ReasonCrashLoop}[k]
 }
 
 // messageBody is the JSON payload. Ids count from 1.
@@ -56,9 +56,9 @@ type ledgerEntry struct {
 	parkedCopies int
 	foundIn      string // the queue in which the audit found it stranded, if any
 
-	unmarked       int  // unmarked calls, except the repetitions that a killed broker explains
-	lastUnmarkedAt int  // the number of the latest fault at its last unmarked call
-	forgotten      bool // a killed broker explains a repeated unmarked call
+	unmarked            int  // unmarked calls, except the repetitions that a killed broker explains
+	faultAtLastUnmarked int  // the number of the latest fault at its last unmarked call
+	forgotten           bool // a killed broker explains a repeated unmarked call
 }
 
 func (e *ledgerEntry) String() string {
@@ -71,17 +71,19 @@ func (e *ledgerEntry) String() string {
 
 // ledger knows every message of a run. Its methods may be called concurrently.
 type ledger struct {
-	replays bool // the run replays parked messages, so a bad message must succeed in the end
+	replaysParked bool // the run replays parked messages, so a bad message must succeed in the end
 
 	mu              sync.Mutex
 	entries         []ledgerEntry  // by id - 1
-	newest          map[string]int // the highest id that each consumer has reported
+	highestIDs      map[string]int // the highest id that each consumer has reported
 	lastCall        time.Time
 	faultNumber     int   // of the latest fault that has begun, counted from 1
 	forgetfulFaults []int // the numbers of the faults in which the broker may have forgotten deliveries
 }
 
-func newLedger(replays bool) *ledger { return &ledger{replays: replays, newest: map[string]int{}} }
+func newLedger(replaysParked bool) *ledger {
+	return &ledger{replaysParked: replaysParked, highestIDs: map[string]int{}}
+}
 
 // add enters a message before it is sent, and returns its id.
 func (l *ledger) add(k messageKind) int {
@@ -110,7 +112,7 @@ func (l *ledger) recordCall(consumer string, line []byte) {
 	var call handlerCall
 	_ = json.Unmarshal(line, &call) // a line that a kill has cut off has the id 0, and its message was not acknowledged
 	l.update(call.ID, func(e *ledgerEntry) {
-		l.newest[consumer] = max(l.newest[consumer], call.ID)
+		l.highestIDs[consumer] = max(l.highestIDs[consumer], call.ID)
 		l.lastCall = time.Now()
 		e.calls++
 		if call.Done {
@@ -119,12 +121,12 @@ func (l *ledger) recordCall(consumer string, line []byte) {
 		if call.Marked {
 			return
 		}
-		if e.unmarked > 0 && l.mayHaveForgotten(e.lastUnmarkedAt) {
+		if e.unmarked > 0 && l.mayHaveForgotten(e.faultAtLastUnmarked) {
 			e.forgotten = true
 		} else {
 			e.unmarked++
 		}
-		e.lastUnmarkedAt = l.faultNumber
+		e.faultAtLastUnmarked = l.faultNumber
 	})
 }
 
@@ -153,7 +155,7 @@ func (l *ledger) recordParked(m *broker.Stored) {
 		reason = m.Capture.Reason
 	}
 	// Counting the reported calls would not do: an attempt that times out may be killed before it reports.
-	if reason == broker.ReasonExhausted && m.Capture.Attempt <= len(policy.Ladder) {
+	if reason == broker.ReasonExhausted && m.Capture.Attempt <= len(retryPolicy.Ladder) {
 		reason = broker.Reason(fmt.Sprintf("exhausted at attempt %d", m.Capture.Attempt))
 	}
 	l.update(body.ID, func(e *ledgerEntry) {
@@ -171,7 +173,7 @@ func (l *ledger) recordFound(m *broker.Stored, queue string) {
 	l.update(body.ID, func(e *ledgerEntry) { e.foundIn = queue })
 }
 
-// sent is the id of the last message.
+// sent returns how many messages were sent, which is also the id of the last one.
 func (l *ledger) sent() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -182,7 +184,7 @@ func (l *ledger) sent() int {
 func (l *ledger) highestID(consumer string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.newest[consumer]
+	return l.highestIDs[consumer]
 }
 
 func (l *ledger) lastCallTime() time.Time {
@@ -223,7 +225,7 @@ func (l *ledger) account() *Account {
 
 // classify adds the outcome of one message to a.
 func (l *ledger) classify(a *Account, id int, e *ledgerEntry) {
-	isReplayed := e.kind == bad && l.replays
+	isReplayed := e.kind == kindBad && l.replaysParked
 	mustSucceed := e.kind.expectedReason() == "" || isReplayed
 	wronglyParked := slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.expectedReason() })
 	wronglyDone := e.done > 0 && !mustSucceed

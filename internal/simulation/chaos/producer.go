@@ -26,9 +26,9 @@ const (
 // kindOf picks the kind of the n-th message. On average, one in twenty is bad, one flaky and one held.
 func kindOf(seed uint64, n int) messageKind {
 	if i := rand.New(rand.NewPCG(seed, uint64(n))).IntN(20); i < 3 {
-		return []messageKind{bad, flaky, held}[i]
+		return []messageKind{kindBad, kindFlaky, kindHeld}[i]
 	}
-	return good
+	return kindGood
 }
 
 // produce sends messages until ctx ends. It never sends one again, so every repetition is the
@@ -52,11 +52,11 @@ func (r *run) produce(ctx context.Context) {
 }
 
 // highestID is the highest id that any consumer has reported.
-func (r *run) highestID() (id int) {
+func (r *run) highestID() (highestReported int) {
 	for _, c := range r.consumers {
-		id = max(id, r.ledger.highestID(c.Name))
+		highestReported = max(highestReported, r.ledger.highestID(c.Name))
 	}
-	return id
+	return highestReported
 }
 
 // withOutlet calls do with an outlet: an asynchronous publisher for the source queue, which bypasses the proxies. It

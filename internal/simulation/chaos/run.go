@@ -46,7 +46,7 @@ type run struct {
 	cleanups []func() error
 
 	endpoint   atomic.Pointer[brokerEndpoint]
-	declaredAt time.Time // when the consumers last declared a queue
+	declaredAt time.Time // when the consumers last declared a queue; RabbitMQ is not killed soon after that
 
 	consumers      []consumer
 	stopProducer   func()
@@ -67,10 +67,10 @@ type consumer struct {
 	proxy *netfault.Proxy // each consumer has its own, so that a network fault hits nobody else
 }
 
-// Run causes faults until a limit in cfg is reached, and then accounts for the messages. signal is a context that ends
+// Run causes faults until a limit in cfg is reached, and then accounts for the messages. signalCtx ends
 // at Ctrl-C. No further fault begins then, but the run still counts its messages and removes what it has created. Run
 // returns an error if it could not begin. Later problems are in the report.
-func Run(signal context.Context, cfg Config) (*Report, error) {
+func Run(signalCtx context.Context, cfg Config) (*Report, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
@@ -80,25 +80,25 @@ func Run(signal context.Context, cfg Config) (*Report, error) {
 		Seed: cfg.Seed, Name: cfg.Namespace + ".chaos-" + strings.ToLower(cryptorand.Text()[:10]),
 		Faults: map[string]Tally{}, Skipped: map[string]string{}, Problems: []string{},
 	}}
-	ctx, fail := context.WithCancelCause(context.WithoutCancel(signal))
+	ctx, fail := context.WithCancelCause(context.WithoutCancel(signalCtx))
 	defer fail(nil)
 	r.fail = fail
 	// During the setup there is nothing to count yet, so a signal aborts the run at once.
-	stopAbortingOnSignal := context.AfterFunc(signal, func() { fail(errSignal) })
+	stopAbortingOnSignal := context.AfterFunc(signalCtx, func() { fail(errSignal) })
 	if err := r.setUp(ctx); err != nil {
 		return nil, errors.Join(err, r.cleanUp())
 	}
 	stopAbortingOnSignal()
-	stopSignalNotice := context.AfterFunc(signal, func() {
+	stopSignalNotice := context.AfterFunc(signalCtx, func() {
 		r.Logf("a signal has come: finishing this fault, counting the messages and cleaning up. A second signal leaves the queues behind")
 	})
 	defer stopSignalNotice()
-	err := withGrace(ctx, signal, func(ctx context.Context) error { return r.runFaults(ctx, signal) })
+	err := withGrace(ctx, signalCtx, func(ctx context.Context) error { return r.runFaults(ctx, signalCtx) })
 	if !errors.Is(err, context.Cause(ctx)) { // if the run was aborted, the audit reports why
 		r.addProblem(err)
 	}
 	r.report.markUntriedSkipped()
-	r.addProblem(withGrace(ctx, signal, r.audit))
+	r.addProblem(withGrace(ctx, signalCtx, r.audit))
 	r.addProblem(r.cleanUp())
 	r.report.OK = len(r.report.Problems) == 0
 	r.report.Elapsed = seconds(time.Since(began))

@@ -22,15 +22,15 @@ type sandbox interface {
 	// servers are the broker's addresses, as host:port.
 	servers() []string
 
-	// open opens Holdfast's driver for the broker. proxy is the result of [proxyNodes], or [noProxy].
+	// open opens Holdfast's driver for the broker. proxy is the result of [routeThroughProxy], or [noProxy].
 	open(ctx context.Context, proxy string) (driver, error)
 
 	// create makes the source queue.
 	create(ctx context.Context, replicas int) error
 
-	// remove deletes the source queue and all that Holdfast has added. It may be repeated. receiptQueue identifies the
-	// queue in which consumers report the outcomes of replays to serve. It is empty if serve does not run.
-	remove(ctx context.Context, receiptQueue string) error
+	// remove deletes the source queue and all that Holdfast has added. It may be repeated. receiptQueueID identifies
+	// the queue in which consumers report the outcomes of replays to serve. It is empty if serve does not run.
+	remove(ctx context.Context, receiptQueueID string) error
 
 	// deleteParked deletes the parked queue.
 
@@ -64,14 +64,14 @@ type unroutedSandbox interface {
 	unroutedQueue() string
 }
 
-// proxyNodes returns the argument with which the sandbox's open connects through p. That is usually p's address. For a
-// cluster, p opens a port for each node, and the result maps nodes to these ports, encoded as a URL query.
-func proxyNodes(ctx context.Context, s sandbox, p *netfault.Proxy) (string, error) {
+// routeThroughProxy returns the argument with which the sandbox's open connects through p. That is usually p's address.
+// For a cluster, p opens a port for each node, and the result maps nodes to these ports, encoded as a URL query.
+func routeThroughProxy(ctx context.Context, s sandbox, p *netfault.Proxy) (string, error) {
 	cluster, ok := s.(clusterSandbox)
 	if !ok {
 		return p.Addr(), nil
 	}
-	nodes, err := cluster.nodes(ctx)
+	nodes, listErr := cluster.nodes(ctx)
 	proxies := url.Values{}
 	for _, node := range nodes {
 		proxyAddress, err := p.Also(netfault.TCP(node))
@@ -80,7 +80,7 @@ func proxyNodes(ctx context.Context, s sandbox, p *netfault.Proxy) (string, erro
 		}
 		proxies.Set(node, proxyAddress)
 	}
-	return proxies.Encode(), err
+	return proxies.Encode(), listErr
 }
 
 // driver is what a run needs from Holdfast's driver for a broker.

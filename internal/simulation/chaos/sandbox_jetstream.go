@@ -112,10 +112,10 @@ func (j jetStreamSandbox) create(ctx context.Context, replicas int) error {
 	})
 }
 
-func (j jetStreamSandbox) remove(ctx context.Context, receiptQueue string) error {
+func (j jetStreamSandbox) remove(ctx context.Context, receiptQueueID string) error {
 	err := cmp.Or(j.deleteStream(ctx, "in"), j.deleteStream(ctx, "work"), j.deleteParked(ctx))
-	if receiptQueue != "" {
-		err = cmp.Or(err, j.deleteStream(ctx, "box-"+receiptQueue))
+	if receiptQueueID != "" {
+		err = cmp.Or(err, j.deleteStream(ctx, "box-"+receiptQueueID))
 	}
 	return err
 }

@@ -66,13 +66,13 @@ func (k kafkaSandbox) open(ctx context.Context, proxies string) (driver, error) 
 	return k.openKafka(ctx, proxies)
 }
 
-// openKafka opens the driver. proxies maps each node to its proxy, in the encoding of [proxyNodes].
+// openKafka opens the driver. proxies maps each node to its proxy, in the encoding of [routeThroughProxy].
 func (k kafkaSandbox) openKafka(ctx context.Context, proxies string) (*kafka.Broker, error) {
 	conf, err := app.KafkaConfig(ctx, app.Config{URL: k.url, Namespace: k.name, Name: "holdfast-chaos"})
 	if err != nil {
 		return nil, err
 	}
-	proxyByNode, _ := url.ParseQuery(proxies) // proxyNodes has encoded it, so it parses
+	proxyByNode, _ := url.ParseQuery(proxies) // routeThroughProxy has encoded it, so it parses
 	conf.Start = kafka.StartEarliest
 	conf.SessionTimeout = k.sessionTimeout
 	conf.Dial = func(ctx context.Context, network, node string) (net.Conn, error) {
@@ -100,8 +100,8 @@ func (k kafkaSandbox) withAdmin(ctx context.Context, calls func(context.Context,
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	parked, _ := b.ParkedPlace(k.queue())
-	err = calls(ctx, kafkaAdmin{kadm.NewClient(client), parked})
+	parkedTopic, _ := b.ParkedPlace(k.queue())
+	err = calls(ctx, kafkaAdmin{kadm.NewClient(client), parkedTopic})
 	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) {
 		return fmt.Errorf("%w: %w", broker.ErrPermission, err)
 	}

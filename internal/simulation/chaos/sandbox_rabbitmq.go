@@ -37,7 +37,7 @@ func newRabbitSandbox(rawURL, name string) (sandbox, error) {
 
 func (r rabbitSandbox) queue() string                            { return string(r.ns) + ".work" }
 func (r rabbitSandbox) parkedQueue() string                      { return r.ns.Parked(r.queue(), false) }
-func (r rabbitSandbox) fullQueue() string                        { return string(r.ns) + ".full" }
+func (r rabbitSandbox) rejectingQueue() string                   { return string(r.ns) + ".full" }
 func (r rabbitSandbox) unroutedQueue() string                    { return r.ns.Strays() }
 func (r rabbitSandbox) publishTarget() (destination, key string) { return string(r.ns) + ".in", "work" }
 func (r rabbitSandbox) forgetsDeliveries() bool                  { return false }
@@ -118,7 +118,7 @@ func (r rabbitSandbox) create(ctx context.Context, _ int) error {
 		if err := ch.ExchangeDeclare(exchange, "direct", true, false, false, false, nil); err != nil {
 			return err
 		}
-		return declareAndBind(ch, r.queue(), exchange, key, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": policy.Crashes + 1})
+		return declareAndBind(ch, r.queue(), exchange, key, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": retryPolicy.Crashes + 1})
 	})
 }
 
@@ -129,15 +129,15 @@ func declareAndBind(ch *amqp.Channel, queue, exchange, key string, arguments amq
 	return ch.QueueBind(queue, key, exchange, false, nil)
 }
 
-func (r rabbitSandbox) remove(ctx context.Context, receiptQueue string) error {
+func (r rabbitSandbox) remove(ctx context.Context, receiptQueueID string) error {
 	exchange, _ := r.publishTarget()
-	queues := []string{r.queue(), r.fullQueue()}
+	queues := []string{r.queue(), r.rejectingQueue()}
 	// serve declares two more exchanges: one for replays, and one as a flag that it empties the parked queue.
 	exchanges := []string{exchange, r.ns.Replay(r.queue()), topology.DrainMark(r.parkedQueue()).Name}
-	if receiptQueue != "" {
-		queues = append(queues, r.ns.Box(receiptQueue))
+	if receiptQueueID != "" {
+		queues = append(queues, r.ns.Box(receiptQueueID))
 	}
-	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: policy.Ladder, Hold: true})
+	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: retryPolicy.Ladder, Hold: true})
 	for _, q := range declared.Queues {
 		queues = append(queues, q.Name)
 	}
@@ -174,10 +174,10 @@ func (r rabbitSandbox) deleteParked(ctx context.Context) error {
 // policy, and so an administrator.
 func (r rabbitSandbox) fillParked(ctx context.Context, full bool) error {
 	if !full {
-		return r.deleteQueue(ctx, r.fullQueue())
+		return r.deleteQueue(ctx, r.rejectingQueue())
 	}
 	return r.withChannel(ctx, func(ch *amqp.Channel) error {
-		return declareAndBind(ch, r.fullQueue(), r.ns.Exchange(), r.parkedQueue(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
+		return declareAndBind(ch, r.rejectingQueue(), r.ns.Exchange(), r.parkedQueue(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
 	})
 }
 

@@ -54,8 +54,8 @@ func (r *run) createQueues(ctx context.Context) error {
 		return fmt.Errorf("creating %s: %w", r.sandbox().queue(), err)
 	}
 	return r.withDriver(ctx, func(d driver) error {
-		distinctDelays := slices.Compact(slices.Clone(policy.Ladder))
-		session, err := d.Open(ctx, broker.Subscription{Queue: r.sandbox().queue(), Rungs: distinctDelays, Hold: policy.Hold})
+		distinctDelays := slices.Compact(slices.Clone(retryPolicy.Ladder)) // of the backoff; the driver calls them rungs
+		session, err := d.Open(ctx, broker.Subscription{Queue: r.sandbox().queue(), Rungs: distinctDelays, Hold: retryPolicy.Hold})
 		if err != nil {
 			return err
 		}
@@ -68,14 +68,14 @@ func (r *run) createQueues(ctx context.Context) error {
 // removeQueues deletes what the run has created on the broker, and keeps trying for a minute. If the broker refused the
 // creation for lack of permission, then a refused deletion is no error.
 func (r *run) removeQueues(ctx context.Context, creationRefused bool) error {
-	receiptQueue := ""
+	receiptQueueID := ""
 	if r.storeServer != nil {
-		receiptQueue = r.storeServer.receiptQueue
+		receiptQueueID = r.storeServer.receiptQueueID
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		err := r.sandbox().remove(ctx, receiptQueue)
+		err := r.sandbox().remove(ctx, receiptQueueID)
 		forbidden := errors.Is(err, broker.ErrPermission)
 		nothingToRemove := forbidden && creationRefused
 		if err == nil || nothingToRemove {
@@ -98,7 +98,7 @@ func (r *run) startChildren(ctx context.Context) error {
 			proxy.Close()
 			return nil
 		})
-		proxyAddress, err := proxyNodes(ctx, r.sandbox(), proxy)
+		proxyAddress, err := routeThroughProxy(ctx, r.sandbox(), proxy)
 		if err != nil {
 			return err
 		}

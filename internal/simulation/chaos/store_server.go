@@ -24,16 +24,16 @@ import (
 // browse the first messages of other people's parked queues.
 const unreachableManagement = "http://nobody:nothing@127.0.0.1:0"
 
-// operator is the author and reason that the store records for the run's plans.
-var operator = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
+// planAuthor is the author and reason that the store records for the run's plans.
+var planAuthor = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
 
 // storeServer runs holdfast serve on its own store, and makes replay plans as an operator would.
 type storeServer struct {
 	*supervise.Supervisor
-	store        *failures.Store
-	receiptQueue string // identifies the queue in which consumers report the outcomes of replays
-	plansStarted int
-	lastNumber   int64 // the store's number for the last message that collect has read
+	store          *failures.Store
+	receiptQueueID string // identifies the queue in which consumers report the outcomes of replays
+	plansStarted   int
+	lastNumber     int64 // the store's number for the last message that collect has read
 }
 
 // openStoreServer creates a temporary SQLite store and serve's configuration. It does not start serve yet.
@@ -60,7 +60,7 @@ func (r *run) openStoreServer(ctx context.Context) error {
 	if err := s.store.Migrate(ctx); err != nil {
 		return err
 	}
-	if s.receiptQueue, err = s.store.Box(ctx); err != nil {
+	if s.receiptQueueID, err = s.store.Box(ctx); err != nil { // the store calls its receipt queue a box
 		return err
 	}
 	r.storeServer = s
@@ -86,14 +86,14 @@ func (s *storeServer) startNextPlan(ctx context.Context) error {
 		if p.Stage.Active() {
 			return nil
 		}
-		err = errors.Join(err, s.store.Plans.Cancel(ctx, p.ID, operator)) // the next plan takes over its messages
+		err = errors.Join(err, s.store.Plans.Cancel(ctx, p.ID, planAuthor)) // the next plan takes over its messages
 	}
 	if err != nil {
 		return err
 	}
-	p, err := s.store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: "reason:exhausted", Rate: 30, Patience: 2 * time.Second}, operator)
+	p, err := s.store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: "reason:exhausted", Rate: 30, Patience: 2 * time.Second}, planAuthor)
 	if err == nil {
-		err = s.store.Plans.Start(ctx, p.ID, operator)
+		err = s.store.Plans.Start(ctx, p.ID, planAuthor)
 	}
 	if err == nil {
 		s.plansStarted++

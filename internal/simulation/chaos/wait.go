@@ -38,12 +38,12 @@ func (r *run) retry(ctx context.Context, what string, try func() error) error {
 	}
 }
 
-// withGrace runs do, and gives it signalGrace to finish once signal has ended. After that, do's context ends with
+// withGrace runs do, and gives it signalGrace to finish once signalCtx has ended. After that, do's context ends with
 // errGraceOver.
-func withGrace(ctx, signal context.Context, do func(context.Context) error) error {
+func withGrace(ctx, signalCtx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stopWatching := context.AfterFunc(signal, func() {
+	stopWatching := context.AfterFunc(signalCtx, func() {
 		_ = sleep(ctx, signalGrace) // it ends early when do has returned
 		cancel(errGraceOver)
 	})

@@ -12,7 +12,7 @@ import (
 // itself if that one fails again.
 
 const (
-	answersText  = "an error is retried, Busy means later, and Park means never"
+	verdictsText = "an error is retried, Busy means later, and Park means never"
 	outageText   = "billing is down: the health check fails, so orders wait and spend no attempt"
 	recoveryText = "billing is back: the orders go on"
 )
@@ -29,11 +29,11 @@ func parkedText(waiting failures.GroupList) string {
 		return "every order is settled, and nothing is parked"
 	}
 	return fmt.Sprintf("the failure store has %s in %s; the largest: %s",
-		count(int(waiting.Messages.N), "parked order"), count(waiting.Total, "group"), waiting.Groups[0].Title)
+		countWithNoun(int(waiting.Messages.N), "parked order"), countWithNoun(waiting.Total, "group"), waiting.Groups[0].Title)
 }
 
 func trialText(p failures.Plan) string {
-	return fmt.Sprintf("the bug is still there, but plan %d replays %s; it tries one first", p.ID, count(int(p.ToGo()), "order"))
+	return fmt.Sprintf("the bug is still there, but plan %d replays %s; it tries one first", p.ID, countWithNoun(int(p.ToGo()), "order"))
 }
 
 func tooEarlyText(p failures.Plan) string {
@@ -44,7 +44,7 @@ func tooEarlyText(p failures.Plan) string {
 }
 
 func replayText(p failures.Plan) string {
-	orders := count(int(p.ToGo()), "order")
+	orders := countWithNoun(int(p.ToGo()), "order")
 	if p.Stage == failures.Ready { // a new plan, and not the one that has stopped
 		return fmt.Sprintf("plan %d replays the %s that failed again", p.ID, orders)
 	}
@@ -58,12 +58,12 @@ func endText(malformed int) string {
 	return fmt.Sprintf("the end: %s malformed and parked, unchanged, until a person decides", countWithVerb(malformed, "order"))
 }
 
-func count(n int, noun string) string { return textfmt.Count(n, noun) }
+func countWithNoun(n int, noun string) string { return textfmt.Count(n, noun) }
 
 // countWithVerb returns a text such as "1 order is" or "2 orders are".
 func countWithVerb(n int, noun string) string {
 	if n == 1 {
-		return count(n, noun) + " is"
+		return countWithNoun(n, noun) + " is"
 	}
-	return count(n, noun) + " are"
+	return countWithNoun(n, noun) + " are"
 }

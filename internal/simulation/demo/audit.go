@@ -73,7 +73,7 @@ func (d *Demo) finish(ctx context.Context) (Result, error) {
 // audit finds the outcome of each order. It uses only what is stored: the ledger's file, which it reads again, and the
 // failure store.
 func (d *Demo) audit(ctx context.Context) (outcomeCounts, error) {
-	ledger, err := openLedger(d.cfg.Ledger, 0)
+	ledger, err := openLedger(d.cfg.Ledger, 0) // 0 keeps the ledger's own number of orders
 	if err != nil {
 		return outcomeCounts{}, err
 	}
@@ -89,15 +89,15 @@ func (d *Demo) audit(ctx context.Context) (outcomeCounts, error) {
 	outcomes := outcomeCounts{orders: ledger.orders}
 	for n := range ledger.orders {
 		id := idOf(n + 1)
-		discards := ledger.times(discarded, id) + discardedByPerson[id]
-		outcomes.add(ledger.times(charged, id), discards, parked[id], ledger.times(duplicate, id))
+		discards := ledger.timesRecorded(effectDiscarded, id) + discardedByPerson[id]
+		outcomes.add(ledger.timesRecorded(effectCharged, id), discards, parked[id], ledger.timesRecorded(effectDuplicate, id))
 	}
 	return outcomes, nil
 }
 
-// add counts one order, given how often it has each outcome. It should have exactly one. again is how often the service
-// has recognised the order as already done.
-func (c *outcomeCounts) add(charged, discarded, parked, again int) {
+// add counts one order, given how often it has each outcome. It should have exactly one. recognisedRepeats is how often
+// the service has recognised the order as already done.
+func (c *outcomeCounts) add(charged, discarded, parked, recognisedRepeats int) {
 	switch {
 	case charged > 0:
 		c.charged++
@@ -109,5 +109,5 @@ func (c *outcomeCounts) add(charged, discarded, parked, again int) {
 		c.lost++
 	}
 	extraOutcomes := max(charged+discarded+parked-1, 0)
-	c.duplicates += again + extraOutcomes
+	c.duplicates += recognisedRepeats + extraOutcomes
 }

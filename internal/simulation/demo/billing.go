@@ -43,7 +43,7 @@ func (b *billing) ping(context.Context) error {
 	if !hasBegun {
 		return nil
 	}
-	return b.charge(time.Now())
+	return b.charge(time.Now()) // a trial charge, which ends the outage if its time is up
 }
 
 // advance counts a charge. It reports whether billing is down, and whether that has just changed.

@@ -72,8 +72,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// work returns the time to charge one of n orders. With many orders it is less than Work, so that the concurrent
+// chargeTime returns the time to charge one of n orders. With many orders it is less than Work, so that the concurrent
 // handlers can charge them all in half the time over which they arrive.
-func (p Pace) work(n int) time.Duration {
+func (p Pace) chargeTime(n int) time.Duration {
 	return min(p.Work, p.Arrivals*concurrency/time.Duration(2*n))
 }

@@ -17,7 +17,7 @@ import (
 const (
 	concurrency = 8
 	prefetch    = 64
-	hold        = time.Second // how long an order is put aside when a dependency is busy or down
+	holdTime    = time.Second // how long an order is put aside when a dependency is busy or down
 )
 
 // confirmTimeout bounds the wait for the broker's confirmation of an order.
@@ -66,12 +66,12 @@ func New(backend Backend, cfg Config) (*Demo, error) {
 	d.events = newEventPrinter(cfg.OnExample)
 	d.service = &service{
 		ledger:  ledger,
-		work:    cfg.Pace.work(ledger.orders),
+		work:    cfg.Pace.chargeTime(ledger.orders),
 		billing: &billing{failAfter: ledger.orders / 4, downFor: cfg.Pace.Outage, onChange: d.billingChanged},
 	}
 	d.consumer, err = holdfast.NewConsumer(backend, holdfast.ConsumerConfig{
 		Queue: backend.Queue(), Handler: d.service.handler(), Observer: d.events, Name: "holdfast demo", Release: "v1.4",
-		Policy: holdfast.Policy{Ladder: backoffSchedule(), Hold: hold}, HealthCheck: d.service.billing.ping,
+		Policy: holdfast.Policy{Ladder: backoffSchedule(), Hold: holdTime}, HealthCheck: d.service.billing.ping,
 		Prefetch: prefetch, Concurrency: concurrency, Grace: time.Second, Serve: holdfast.ServeConfig{URL: cfg.ConsoleURL},
 	})
 	if err != nil {
@@ -117,10 +117,10 @@ func (d *Demo) billingChanged(down bool) {
 // tells the event printer which of them are parked.
 func (d *Demo) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
 	for n := range d.ledger.orders {
-		sentBefore += d.ledger.times(sent, idOf(n+1))
+		sentBefore += d.ledger.timesRecorded(effectSent, idOf(n+1))
 	}
-	waiting, err := d.countStored(ctx, failures.Waiting)
-	for id := range waiting {
+	parkedByID, err := d.countStored(ctx, failures.Waiting) // Waiting is the store's state for a parked message
+	for id := range parkedByID {
 		d.events.noteParkedEarlier(id)
 	}
 	return sentBefore, err
@@ -131,7 +131,7 @@ func (d *Demo) send(ctx context.Context) error {
 	interval := d.cfg.Pace.Arrivals / time.Duration(d.ledger.orders)
 	for n := range d.ledger.orders {
 		id := idOf(n + 1)
-		if d.ledger.times(sent, id) > 0 {
+		if d.ledger.timesRecorded(effectSent, id) > 0 {
 			continue
 		}
 		if err := sleep(ctx, interval); err != nil {
@@ -153,5 +153,5 @@ func (d *Demo) sendOne(ctx context.Context, id string, body []byte) error {
 	if err := d.backend.Send(ctx, id, body); err != nil {
 		return fmt.Errorf("demo: sending %s: %w", id, err)
 	}
-	return d.ledger.record(sent, id)
+	return d.ledger.record(effectSent, id)
 }

@@ -144,7 +144,7 @@ func TestASignalWaitsForTheOrderThatIsBeingSent(t *testing.T) {
 		if _, err := p.Run(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("the demo ended with %v", err)
 		}
-		if first, second := p.ledger.times(sent, idOf(1)), p.ledger.times(sent, idOf(2)); first != 1 || second != 0 {
+		if first, second := p.ledger.timesRecorded(effectSent, idOf(1)), p.ledger.timesRecorded(effectSent, idOf(2)); first != 1 || second != 0 {
 			t.Errorf("the ledger has the first order %d times, and the second %d times", first, second)
 		}
 	})

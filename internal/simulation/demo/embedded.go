@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	stream   = "orders"
-	consumer = "billing"
-	subject  = stream + ".created"
+	sourceStream   = "orders"
+	sourceConsumer = "billing"
+	sourceSubject  = sourceStream + ".created"
 
 	// ackWait is how long the next run waits for the unacknowledged messages of a killed run.
 	ackWait = 3 * time.Second
@@ -58,28 +58,28 @@ func (s *Embedded) open(ctx context.Context) (err error) {
 	if s.js, err = natsjs.New(s.client); err != nil {
 		return err
 	}
-	return s.makeSource(ctx)
+	return s.createSource(ctx)
 }
 
-func (s *Embedded) makeSource(ctx context.Context) error {
+func (s *Embedded) createSource(ctx context.Context) error {
 	_, err := s.js.CreateOrUpdateStream(ctx, natsjs.StreamConfig{
-		Name: stream, Subjects: []string{stream + ".>"}, Retention: natsjs.WorkQueuePolicy, Duplicates: dedupWindow,
+		Name: sourceStream, Subjects: []string{sourceStream + ".>"}, Retention: natsjs.WorkQueuePolicy, Duplicates: dedupWindow,
 	})
 	if err != nil {
 		return err
 	}
-	_, err = s.js.CreateOrUpdateConsumer(ctx, stream, natsjs.ConsumerConfig{
-		Durable: consumer, AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1,
+	_, err = s.js.CreateOrUpdateConsumer(ctx, sourceStream, natsjs.ConsumerConfig{
+		Durable: sourceConsumer, AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1,
 	})
 	return err
 }
 
 // Queue implements [Backend].
-func (s *Embedded) Queue() string { return stream + "/" + consumer }
+func (s *Embedded) Queue() string { return sourceStream + "/" + sourceConsumer }
 
 // Send implements [Backend].
 func (s *Embedded) Send(ctx context.Context, id string, body []byte) error {
-	_, err := s.js.Publish(ctx, subject, body, natsjs.WithMsgID(id))
+	_, err := s.js.Publish(ctx, sourceSubject, body, natsjs.WithMsgID(id))
 	return err
 }
 

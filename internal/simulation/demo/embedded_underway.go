@@ -18,14 +18,14 @@ import (
 // Underway reads that consumer before and after the schedules, and trusts a total of zero only if the consumer has
 // delivered nothing in between. The source needs one read, since nothing returns to it.
 func (s *Embedded) Underway(ctx context.Context) (int, error) {
-	total, _, err := s.outstanding(ctx, stream, consumer, subject)
+	total, _, err := s.outstanding(ctx, sourceStream, sourceConsumer, sourceSubject)
 	if err != nil {
 		return 0, err
 	}
 	// These are the driver's own names: see the documentation of package jetstream.
 	retryStream := jetstream.DefaultNamespace + "-work"
-	retryConsumer := stream + "+" + consumer
-	dueSubject := jetstream.DefaultNamespace + ".back." + stream + "." + consumer
+	retryConsumer := sourceStream + "+" + sourceConsumer
+	dueSubject := jetstream.DefaultNamespace + ".back." + sourceStream + "." + sourceConsumer
 	for {
 		dueBefore, deliveredBefore, err := s.outstanding(ctx, retryStream, retryConsumer, dueSubject)
 		if err != nil {
@@ -44,12 +44,12 @@ func (s *Embedded) Underway(ctx context.Context) (int, error) {
 }
 
 // outstanding returns a consumer's pending and unacknowledged messages, and its total of deliveries.
-func (s *Embedded) outstanding(ctx context.Context, stream, consumerName, subject string) (messages int, delivered uint64, err error) {
-	newest, err := s.lastSequence(ctx, stream, subject)
+func (s *Embedded) outstanding(ctx context.Context, streamName, consumerName, subject string) (messages int, delivered uint64, err error) {
+	newest, err := s.lastSequence(ctx, streamName, subject)
 	if err != nil {
 		return 0, 0, fmt.Errorf("demo: counting what is under way: %w", err)
 	}
-	c, err := s.js.Consumer(ctx, stream, consumerName)
+	c, err := s.js.Consumer(ctx, streamName, consumerName)
 	if errors.Is(err, natsjs.ErrStreamNotFound) || errors.Is(err, natsjs.ErrConsumerNotFound) {
 		return 0, 0, nil // Holdfast creates its stream and its consumer only when the service attaches
 	}
@@ -66,10 +66,10 @@ func (s *Embedded) outstanding(ctx context.Context, stream, consumerName, subjec
 
 // lastSequence is the sequence of the last message with a subject, or 0 if there is none.
 func (s *Embedded) lastSequence(ctx context.Context, streamName, subject string) (uint64, error) {
-	m := &natsjs.RawStreamMsg{}
-	str, err := s.js.Stream(ctx, streamName)
-	if err == nil && str.CachedInfo().State.Msgs > 0 { // a stream that is being created may not answer a read
-		m, err = str.GetLastMsgForSubject(ctx, subject)
+	last := &natsjs.RawStreamMsg{}
+	stream, err := s.js.Stream(ctx, streamName)
+	if err == nil && stream.CachedInfo().State.Msgs > 0 { // a stream that is being created may not answer a read
+		last, err = stream.GetLastMsgForSubject(ctx, subject)
 	}
 	switch {
 	case errors.Is(err, natsjs.ErrStreamNotFound), errors.Is(err, natsjs.ErrMsgNotFound):
@@ -77,19 +77,19 @@ func (s *Embedded) lastSequence(ctx context.Context, streamName, subject string)
 	case err != nil:
 		return 0, err
 	}
-	return m.Sequence, nil
+	return last.Sequence, nil
 }
 
 // scheduled counts the copies of failed orders that are not due yet.
 func (s *Embedded) scheduled(ctx context.Context, streamName string) (n int, err error) {
-	str, err := s.js.Stream(ctx, streamName)
+	stream, err := s.js.Stream(ctx, streamName)
 	if errors.Is(err, natsjs.ErrStreamNotFound) {
 		return 0, nil
 	}
 	if err != nil {
 		return 0, fmt.Errorf("demo: counting what waits: %w", err)
 	}
-	info, err := str.Info(ctx, natsjs.WithSubjectFilter(jetstream.DefaultNamespace+".wait.>"))
+	info, err := stream.Info(ctx, natsjs.WithSubjectFilter(jetstream.DefaultNamespace+".wait.>"))
 	if err != nil {
 		return 0, fmt.Errorf("demo: counting what waits: %w", err)
 	}

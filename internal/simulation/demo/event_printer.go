@@ -65,7 +65,7 @@ func describe(e holdfast.Event, previous holdfast.EventKind) string {
 	case holdfast.EventDelayed:
 		return fmt.Sprintf("attempt %d: %v; again in %v", e.Attempt, e.Err, e.Wait)
 	case holdfast.EventHeld:
-		return fmt.Sprintf("%v; back in %v", e.Err, hold)
+		return fmt.Sprintf("%v; back in %v", e.Err, holdTime)
 	case holdfast.EventParked:
 		return describePark(e)
 	case holdfast.EventDiscarded:

@@ -19,7 +19,7 @@ func LedgerIn(dir string) string { return filepath.Join(dir, "ledger") }
 
 // StoreIn is the URL of the failure store in a demo's folder.
 func StoreIn(dir string) string {
-	return "sqlite:" + strings.ReplaceAll(filepath.Join(dir, storeFile), "%", "%25")
+	return "sqlite:" + strings.ReplaceAll(filepath.Join(dir, storeFile), "%", "%25") // in a URL, % begins an escape
 }
 
 // OpenStore opens the database of [StoreIn].

@@ -13,11 +13,11 @@ import (
 type effect string
 
 const (
-	sent      effect = "sent"      // the broker has confirmed the order
-	charged   effect = "charged"   // the service did its work
-	discarded effect = "discarded" // the service dropped it on purpose
-	duplicate effect = "again"     // the order came again after one of those two, and nothing was done
-	rateAdded effect = "learned"   // the service's bug is fixed; this line has a currency in place of an order's id
+	effectSent      effect = "sent"      // the broker has confirmed the order
+	effectCharged   effect = "charged"   // the service did its work
+	effectDiscarded effect = "discarded" // the service dropped it on purpose
+	effectDuplicate effect = "again"     // the order came again after one of those two, and nothing was done
+	effectRateAdded effect = "learned"   // the service's bug is fixed; this line has a currency in place of an order's id
 )
 
 // headerWord begins the first line, which has the number of orders.
@@ -80,7 +80,7 @@ func (l *ledger) parseLine(line string) error {
 		if _, err := fmt.Sscanf(rest, "%d", &l.orders); err != nil {
 			return fmt.Errorf("%q is not a number of orders", rest)
 		}
-	case sent, charged, discarded, duplicate, rateAdded:
+	case effectSent, effectCharged, effectDiscarded, effectDuplicate, effectRateAdded:
 		l.increment(e, rest)
 	default:
 		return fmt.Errorf("%.40q is not a line of a ledger", line)
@@ -109,13 +109,13 @@ func (l *ledger) recordOnce(e effect, id string) (recorded bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isDoneLocked(id) {
-		e = duplicate
+		e = effectDuplicate
 	}
 	if err := l.write(string(e) + " " + id); err != nil {
 		return false, err
 	}
 	l.increment(e, id)
-	return e != duplicate, nil
+	return e != effectDuplicate, nil
 }
 
 // record records an effect other than charged and discarded, and so does not check for a duplicate.
@@ -141,15 +141,15 @@ func (l *ledger) increment(e effect, id string) {
 	l.counts[id][e]++
 }
 
-// times is how often e is recorded for an order.
-func (l *ledger) times(e effect, id string) int {
+// timesRecorded is how often e is recorded for an order.
+func (l *ledger) timesRecorded(e effect, id string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.counts[id][e]
 }
 
 func (l *ledger) isDoneLocked(id string) bool {
-	return l.counts[id][charged] > 0 || l.counts[id][discarded] > 0
+	return l.counts[id][effectCharged] > 0 || l.counts[id][effectDiscarded] > 0
 }
 
 // done reports whether nothing is left to do for an order.

@@ -29,17 +29,17 @@ func mustOpenLedger(t *testing.T, path string, n int) *ledger {
 func TestALedgerSurvivesReopening(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ledger")
 	l := mustOpenLedger(t, path, 40)
-	if err := l.record(sent, "order-001"); err != nil {
+	if err := l.record(effectSent, "order-001"); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{true, false} {
-		if did, err := l.recordOnce(charged, "order-001"); did != want || err != nil {
+		if did, err := l.recordOnce(effectCharged, "order-001"); did != want || err != nil {
 			t.Errorf("charge %d: %v, %v", i+1, did, err)
 		}
 	}
 	found := mustOpenLedger(t, path, 0)
-	for e, want := range map[effect]int{sent: 1, charged: 1, duplicate: 1, discarded: 0} {
-		if n := found.times(e, "order-001"); n != want {
+	for e, want := range map[effect]int{effectSent: 1, effectCharged: 1, effectDuplicate: 1, effectDiscarded: 0} {
+		if n := found.timesRecorded(e, "order-001"); n != want {
 			t.Errorf("%s %d times, not %d", e, n, want)
 		}
 	}
@@ -51,7 +51,7 @@ func TestALedgerSurvivesReopening(t *testing.T) {
 func TestATornLineIsCutOff(t *testing.T) {
 	path := ledgerWith(t, "orders 40\nsent order-001\ncharged order-0")
 	l := mustOpenLedger(t, path, 0)
-	if _, err := l.recordOnce(charged, "order-001"); err != nil {
+	if _, err := l.recordOnce(effectCharged, "order-001"); err != nil {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(path)

@@ -41,15 +41,15 @@ func bodyOf(n int) []byte {
 	case 16:
 		o.Test = n%40 == 16 // every second time; the service discards test orders
 	case 18:
-		return malformed(o, n%40 == 18) // truncated every second time
+		return malformedBody(o, n%40 == 18) // truncated every second time
 	}
 	body, _ := json.Marshal(o) // strings and a number always marshal
 	return body
 }
 
-// malformed encodes o as a faulty release of the shop would, with the amount as text. If truncate is true, it also cuts
-// the JSON in half.
-func malformed(o order, truncate bool) []byte {
+// malformedBody encodes o as a faulty release of the shop would, with the amount as text. If truncate is true, it also
+// cuts the JSON in half.
+func malformedBody(o order, truncate bool) []byte {
 	body := fmt.Appendf(nil, `{"id":%q,"amount":"%.2f","currency":%q,"warehouse":%q}`, o.ID, o.Amount, o.Currency, o.Warehouse)
 	if truncate {
 		return body[:len(body)/2]

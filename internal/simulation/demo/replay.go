@@ -29,14 +29,14 @@ func auditAct(why string) failures.Act { return failures.Act{By: actor, Why: why
 // fixAndReplay replays the orders that the bug has parked: first too early, to show a plan that stops by itself, and
 // then after the fix.
 func (d *Demo) fixAndReplay(ctx context.Context) error {
-	groups, err := d.cfg.Store.Groups.List(ctx, "", 1)
+	groups, err := d.cfg.Store.Groups.List(ctx, "", 1) // no filter, and only the largest group
 	if err != nil {
 		return err
 	}
 	if err := d.announceAndWait(ctx, parkedText(groups)); err != nil {
 		return err
 	}
-	if !d.service.fixed() {
+	if !d.service.isFixed() {
 		if err := d.replayTooEarly(ctx); err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (d *Demo) runPlan(ctx context.Context, id int64, why string) (plan failures
 		case time.Since(plan.ChangedAt) > receiptTimeout:
 			return 0, nil // give up on the missing receipts
 		default:
-			return int(plan.Trial.Sent - plan.Trial.Heard), nil // the missing receipts
+			return int(plan.Trial.Sent - plan.Trial.Heard), nil // replayed orders, minus those with a receipt
 		}
 	})
 	return plan, err

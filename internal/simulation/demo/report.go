@@ -14,7 +14,7 @@ func (r Result) Report(width int) string {
 	outcomes := r.outcomes
 	sentences := []string{
 		fmt.Sprintf("%s: %d charged, %d discarded, %d parked, %d lost; %s.",
-			count(outcomes.orders, "order"), outcomes.charged, outcomes.discarded, outcomes.parked, r.Lost, r.duplicatesText()),
+			countWithNoun(outcomes.orders, "order"), outcomes.charged, outcomes.discarded, outcomes.parked, r.Lost, r.duplicatesText()),
 		fmt.Sprintf("%s: received %d = %d done + %d delayed + %d held + %d parked + %d discarded; %d of those parked were replayed.",
 			r.balanceText(), r.Received, r.Done, r.Delayed, r.Held, r.Parked, r.Discarded, r.Replayed),
 	}
@@ -47,7 +47,7 @@ func (r Result) balanceText() string {
 func (r Result) Problem() string {
 	switch {
 	case r.Lost > 0:
-		return count(r.Lost, "order") + " lost: neither charged, nor discarded, nor parked"
+		return countWithNoun(r.Lost, "order") + " lost: neither charged, nor discarded, nor parked"
 	case !r.Balanced:
 		return "the counters do not add up"
 	default:

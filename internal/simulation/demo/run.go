@@ -28,7 +28,7 @@ func (d *Demo) Run(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	d.announce(arrivalsText(d.ledger.orders, sentBefore))
-	d.announce(answersText)
+	d.announce(verdictsText)
 	d.tasks.start(ctx, "the consumer", d.consumer.Run)
 	if err := d.send(ctx); err != nil {
 		return Result{}, err
@@ -74,7 +74,7 @@ func (d *Demo) awaitZero(ctx context.Context, underway func(context.Context) (in
 			stalled := progress.observe(n, d.consumer.Books().Received)
 			if stalled {
 				err := fmt.Errorf("demo: nothing has happened for %v, and %s still under way", stallTimeout, countWithVerb(n, "message"))
-				return errors.Join(err, d.server.Trouble())
+				return errors.Join(err, d.server.Trouble()) // the server's own error, if any, may be the reason
 			}
 		}
 	}

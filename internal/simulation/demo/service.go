@@ -33,9 +33,9 @@ type service struct {
 
 // fix fixes the service's bug, a missing exchange rate. It records the fix in the ledger, so that a kill does not bring
 // the bug back.
-func (s *service) fix() error { return s.ledger.record(rateAdded, unknownCurrency) }
+func (s *service) fix() error { return s.ledger.record(effectRateAdded, unknownCurrency) }
 
-func (s *service) fixed() bool { return s.ledger.times(rateAdded, unknownCurrency) > 0 }
+func (s *service) isFixed() bool { return s.ledger.timesRecorded(effectRateAdded, unknownCurrency) > 0 }
 
 // handler is the code that a service author would write.
 func (s *service) handler() holdfast.Handler {
@@ -54,10 +54,10 @@ func (s *service) handler() holdfast.Handler {
 func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) error {
 	switch {
 	case s.ledger.done(o.ID):
-		return s.record(duplicate, o.ID, nil)
+		return s.record(effectDuplicate, o.ID, nil)
 	case o.Test:
-		return s.record(discarded, o.ID, holdfast.Discard(errTest))
-	case o.Currency == unknownCurrency && !s.fixed():
+		return s.record(effectDiscarded, o.ID, holdfast.Discard(errTest))
+	case o.Currency == unknownCurrency && !s.isFixed():
 		return errNoRate
 	case o.Warehouse == busyWarehouse && m.Attempt <= flakyAttempts:
 		return errLocked
@@ -72,7 +72,7 @@ func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) erro
 	if err := s.billing.charge(time.Now()); err != nil {
 		return err // the health check fails too, so Holdfast does not blame the order
 	}
-	return s.record(charged, o.ID, nil)
+	return s.record(effectCharged, o.ID, nil)
 }
 
 // record writes e to the ledger, and then returns verdict, which may acknowledge the message. If the write fails, the

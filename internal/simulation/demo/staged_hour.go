@@ -35,6 +35,7 @@ func StageHour(ctx context.Context, db *sqlite.Store, backend Backend) error {
 		return err
 	}
 	return db.FailureTables().Write(ctx, "staging the demo's first hour", "", func(tx sqldb.Tx) error {
+		// Each scans the one row into existingRows. tx keeps its own errors, and Write returns them.
 		var existingRows int64
 		tx.Each(`SELECT (SELECT count(*) FROM {source_states}) + (SELECT count(*) FROM {source_minutes})`, nil, []any{&existingRows}, func() {})
 		if existingRows == 0 {

@@ -105,7 +105,7 @@ func (d *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
 	var ids ExampleIDs
 	store := d.cfg.Store
 	replayable, replayableErr := store.Messages.List(ctx, textAmounts, failures.Paging{Size: 1})
-	for _, m := range replayable.Items {
+	for _, m := range replayable.Items { // at most one
 		ids.ReplayableGroup = m.Group
 	}
 	order := idOf(firstWithBug)

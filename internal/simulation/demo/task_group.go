@@ -21,7 +21,7 @@ func (g *taskGroup) start(ctx context.Context, name string, run func(context.Con
 		result <- run(ctx)
 		select {
 		case g.ended <- fmt.Errorf("demo: %s has ended", name):
-		default:
+		default: // another task has ended first
 		}
 	}()
 	g.stops = append(g.stops, func() error {

@@ -18,8 +18,8 @@ type kafkaConn struct {
 
 // kafkaAddress encodes IP:port as Kafka's responses do: the host as text, and then the port in four bytes.
 func kafkaAddress(address string) []byte {
-	at, _ := netip.ParseAddrPort(address) // a host name gives bytes that match nothing
-	return binary.BigEndian.AppendUint32([]byte(at.Addr().String()), uint32(at.Port()))
+	parsed, _ := netip.ParseAddrPort(address) // a host name gives bytes that match nothing
+	return binary.BigEndian.AppendUint32([]byte(parsed.Addr().String()), uint32(parsed.Port()))
 }
 
 func (c *kafkaConn) Read(b []byte) (int, error) {

@@ -80,9 +80,9 @@ func (l *Link) Dial(ctx context.Context, network, address string) (net.Conn, err
 	if err != nil {
 		return nil, err
 	}
-	client, inner := net.Pipe()
-	go l.carry(server, inner, ToServer)
-	go l.carry(inner, server, ToClient)
+	client, linkEnd := net.Pipe()
+	go l.carry(server, linkEnd, ToServer)
+	go l.carry(linkEnd, server, ToClient)
 	return client, nil
 }
 

@@ -96,21 +96,21 @@ func New(t testing.TB, headers map[string]any) *broker.Message {
 func Check(t testing.TB, got, want *broker.Message) {
 	t.Helper()
 	for _, name := range Fields() {
-		has := reflect.ValueOf(*got).FieldByName(name).Interface()
+		actual := reflect.ValueOf(*got).FieldByName(name).Interface()
 		wanted := reflect.ValueOf(*want).FieldByName(name).Interface()
-		if name != "Headers" && !same(has, wanted) {
-			t.Errorf("%s is %#v, want %#v", name, has, wanted)
+		if name != "Headers" && !same(actual, wanted) {
+			t.Errorf("%s is %#v, want %#v", name, actual, wanted)
 		}
 	}
 	for name, wanted := range want.Headers {
-		if has, ok := got.Headers[name]; !ok {
+		if actual, ok := got.Headers[name]; !ok {
 			t.Errorf("the header %q is missing", name)
-		} else if !same(has, wanted) {
-			t.Errorf("the header %q is %T %#v, want %T %#v", name, has, has, wanted, wanted)
+		} else if !same(actual, wanted) {
+			t.Errorf("the header %q is %T %#v, want %T %#v", name, actual, actual, wanted, wanted)
 		}
 	}
 	for name := range got.Headers {
-		if _, wanted := want.Headers[name]; !wanted && !isAdded(name) {
+		if _, inOriginal := want.Headers[name]; !inOriginal && !isAddedByHoldfastOrBroker(name) {
 			t.Errorf("the header %q was added", name)
 		}
 	}
@@ -128,7 +128,7 @@ func CheckStored(t testing.TB, got *broker.Stored, want *broker.Message) {
 // addedPrefixes are the prefixes of the headers that Holdfast and RabbitMQ add to a message.
 var addedPrefixes = []string{broker.HeaderPrefix, "x-death", "x-first-death-", "x-last-death-", "x-delivery-count", "x-acquired-count"}
 
-func isAdded(name string) bool {
+func isAddedByHoldfastOrBroker(name string) bool {
 	return slices.ContainsFunc(addedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 

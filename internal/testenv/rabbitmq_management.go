@@ -91,13 +91,16 @@ var errNotFound = errors.New("it is not there")
 func (r RabbitMQ) remove(t testing.TB, path string) {
 	t.Helper()
 	deadline := time.Now().Add(serviceTimeout)
-	err := r.call(http.MethodDelete, path, nil, nil)
-	for err != nil && !errors.Is(err, errNotFound) && time.Now().Before(deadline) {
+	for {
+		err := r.call(http.MethodDelete, path, nil, nil)
+		if err == nil || errors.Is(err, errNotFound) {
+			return
+		}
+		if !time.Now().Before(deadline) {
+			t.Errorf("testenv: %s: cleaning up: %v", r.Name, err)
+			return
+		}
 		time.Sleep(time.Second)
-		err = r.call(http.MethodDelete, path, nil, nil)
-	}
-	if err != nil && !errors.Is(err, errNotFound) {
-		t.Errorf("testenv: %s: cleaning up: %v", r.Name, err)
 	}
 }
 

@@ -26,12 +26,13 @@ func (b *Body) readAMQPValue() error {
 	if !isValue || len(value) < 2 {
 		return errAMQPValue
 	}
+	const longHeaderBytes = 1 + 4 // the code, and a length of four bytes
 	kind := value[0] &^ amqpLongLengthBit
 	size := int(value[1])
 	data := value[2:]
-	if value[0]&amqpLongLengthBit != 0 && len(value) >= 1+4 { // the code, and a length of four bytes
+	if value[0]&amqpLongLengthBit != 0 && len(value) >= longHeaderBytes {
 		size = int(binary.BigEndian.Uint32(value[1:]))
-		data = value[1+4:]
+		data = value[longHeaderBytes:]
 	}
 	isStringOrBytes := kind == amqpString || kind == amqpBinary
 	if !isStringOrBytes || size != len(data) {

@@ -80,7 +80,7 @@ func (t *avroType) integerValue(n int64) *Value {
 	if timeType, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime {
 		text := timeType.timeOf(n).Format(timeType.layout)
 		if again, err := timeType.parse(text); err == nil && again == n {
-			*v = Value{Kind: String, Text: text, Encoded: v.Text}
+			return &Value{Kind: String, Text: text, Encoded: v.Text}
 		}
 	}
 	return v

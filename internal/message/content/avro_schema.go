@@ -32,8 +32,9 @@ func parseAvro(text []byte) (schema, error) {
 	if err != nil {
 		return schema{}, err
 	}
-	name, _, _ := dlqformat.JSONMember([]byte(codec.CanonicalSchema()), "name")
-	return schema{format: "Avro", name: name, read: avroNames{}.parse(tree, "").readWithOptionalPrefix}, nil
+	name, _, _ := dlqformat.JSONMember([]byte(codec.CanonicalSchema()), "name") // "" for a type without a name
+	root := avroNames{}.parse(tree, "")
+	return schema{format: "Avro", name: name, read: root.readWithOptionalPrefix}, nil
 }
 
 // avroType is one type of a compiled Avro schema.

@@ -165,3 +165,6 @@ func kindOf(first byte) Kind {
 }
 
 func quoted(text string) string { return string(appendQuoted(nil, text)) }
+
+// unquoted returns the content of a valid JSON string.
+func unquoted(jsonString string) string { return (&jsonReader{rest: jsonString}).text() }

@@ -31,7 +31,8 @@ func Converted(text string, to Kind) (string, error) {
 	if parts == nil {
 		return "", errors.New("its value is not a number such as 3 or -1.5")
 	}
-	return parts[1] + parts[2], nil
+	minus, digits := parts[1], parts[2]
+	return minus + digits, nil
 }
 
 // convertEntry converts one value, or each item if it is a list. Null stays null.
@@ -49,7 +50,7 @@ func (s *splicer) convertEntry(e jsonEntry, depth int) error {
 		}
 		return s.changeJSON(e.valueStart, e.decoded, "", depth+1) // a path without an index leads to every item
 	case String:
-		text = (&jsonReader{rest: text}).text()
+		text = unquoted(text)
 	}
 	value, err := Converted(text, Types[s.Value])
 	if err != nil {

@@ -73,7 +73,7 @@ func jsonEntries(text []byte, start int, decoded *Value) ([]jsonEntry, error) {
 		e := jsonEntry{start: pos, valueStart: pos}
 		if text[start] == '{' {
 			e.nameEnd = endOfString(text, pos)
-			e.name = (&jsonReader{rest: string(text[pos:e.nameEnd])}).text()
+			e.name = unquoted(string(text[pos:e.nameEnd]))
 			e.valueStart = skipSeparators(text, e.nameEnd)
 			e.decoded = members[e.name]
 		} else if items := decoded.childrenOf(List); len(all) < len(items) {
@@ -178,8 +178,9 @@ func (s *splicer) droppedEntries(entries []jsonEntry) ([]bool, error) {
 // dropEntry removes entry i with one comma: the one after it if a later entry stays, and otherwise the one before it.
 func (s *splicer) dropEntry(entries []jsonEntry, dropped []bool, i int) error {
 	s.removed = append(s.removed, string(s.text[entries[i].valueStart:entries[i].end]))
+	laterEntryStays := slices.Contains(dropped[i+1:], false)
 	switch {
-	case slices.Contains(dropped[i+1:], false):
+	case laterEntryStays:
 		return s.replace(entries[i].start, entries[i+1].start, "")
 	case i > 0:
 		return s.replace(entries[i-1].end, entries[i].end, "")

@@ -27,10 +27,11 @@ func unpackForCheck(encoding string, body, original []byte) (plain []byte, reada
 	errNotEncoded := fmt.Errorf("the message is labelled %.60q, but the edited body is not encoded that way, so its consumer could not read it: "+
 		"encode it first, and give that file with --body", encoding)
 	unpacker, err := stdlibUnpacker(encoding, body)
+	lacksMagic := !bytes.HasPrefix(body, []byte(magicBytes[encoding])) // false for an encoding that has no magic bytes
 	switch {
 	case encoding == "":
 		return body, true, nil
-	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])): // without magic bytes, any start will do
+	case err != nil, lacksMagic:
 		return nil, false, errNotEncoded
 	case unpacker != nil:
 		if plain, err = io.ReadAll(io.LimitReader(unpacker, maxDecodedBytes)); err != nil {

@@ -94,7 +94,8 @@ func (e envelope) joinTrees(b *Body, outer, inner Body) error {
 	// Change a copy, because the encoder of a binary envelope compares an edit with the original tree.
 	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)}
 	payload.Name = e.member
-	joined.Children[slices.Index(tree.Children, tree.Member(e.member))] = payload
+	payloadIndex := slices.Index(tree.Children, tree.Member(e.member)) // open has found that member in the text
+	joined.Children[payloadIndex] = payload
 	b.tree = joined
 	b.treeText = b.Text
 	return nil

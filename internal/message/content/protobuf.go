@@ -125,7 +125,9 @@ func (r *protobufReader) field(f protoreflect.FieldDescriptor, records []*wireRe
 	case f.IsList():
 		return r.list(f, records, depth)
 	case len(records) == 0:
-		r.hasDamagedField = r.hasDamagedField || f.Cardinality() == protoreflect.Required
+		if f.Cardinality() == protoreflect.Required {
+			r.hasDamagedField = true
+		}
 		return defaultValue(f)
 	case f.Message() != nil && len(records) > 1: // protobuf merges the occurrences of a message field
 		var merged strings.Builder

@@ -74,7 +74,8 @@ func newWellKnown(d protoreflect.MessageDescriptor) proto.Message {
 // wellKnown reads a type with a JSON form of its own. It has the protobuf library write that JSON, and parses it.
 func (r *protobufReader) wellKnown(d protoreflect.MessageDescriptor, data string, depth int) *Value {
 	m := newWellKnown(d)
-	err := proto.UnmarshalOptions{RecursionLimit: maxDepth - depth + 1}.Unmarshal([]byte(data), m)
+	levelsLeft := maxDepth - depth + 1
+	err := proto.UnmarshalOptions{RecursionLimit: levelsLeft}.Unmarshal([]byte(data), m)
 	if err != nil || len(m.ProtoReflect().GetUnknown()) > 0 {
 		return r.damagedValue(data)
 	}

@@ -101,10 +101,10 @@ func (b Body) Tree() (*Value, error) {
 		return tree, cmp.Or(b.Problem, err)
 	}
 	text := bytes.TrimSpace(b.Text)
-	tree, err := parseFirstJSON(text)
 	if len(text) == 0 {
 		return nil, b.Problem
 	}
+	tree, err := parseFirstJSON(text)
 	meantAsJSON := text[0] == '{' || text[0] == '[' || b.labelledJSON
 	if err != nil && !meantAsJSON { // plain text, which is no error
 		return nil, b.Problem

@@ -87,7 +87,8 @@ func flagsOf(m *broker.Stored) (flags byte) {
 	if m.Capture == nil {
 		return flags
 	}
-	if c, _ := readCapture(m.Message.Headers); c != nil && *c == *m.Capture {
+	fromHeaders, _ := readCapture(m.Message.Headers) // what matters is only whether the result is the same
+	if fromHeaders != nil && *fromHeaders == *m.Capture {
 		return flags | flagCaptureInHeaders
 	}
 	return flags | flagCaptureSeparate

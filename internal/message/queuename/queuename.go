@@ -93,10 +93,10 @@ func Unmistakable(name string) bool { return unmistakablePattern.MatchString(nam
 // Conventional reports whether a name is [Unmistakable], or is a library's name for the error queue of a queue that
 // exists, such as orders_error.
 func Conventional(name string, exists func(queue string) bool) bool {
-	owner := Owner(name)
 	if Unmistakable(name) {
 		return true
 	}
+	owner := Owner(name)
 	return owner != "" && exists(owner)
 }
 

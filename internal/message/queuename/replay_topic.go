@@ -35,7 +35,11 @@ func WithoutReplayTopic(queue string) string {
 // BeforeReplayTopic returns the TOPIC of TOPIC.replay.GROUP, or "". Without the group this is a guess, since any name
 // may contain ".replay.".
 func BeforeReplayTopic(topic string) string {
-	return topic[:max(strings.LastIndex(topic, replayInfix), 0)]
+	at := strings.LastIndex(topic, replayInfix)
+	if at < 0 {
+		return ""
+	}
+	return topic[:at]
 }
 
 // AfterReplayTopic returns the dead-letter topic in which a message ends up if it fails again after a replay through

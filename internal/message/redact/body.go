@@ -28,15 +28,16 @@ func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
 	isBinary := hidesFields && looksBinary(body) // binary data may have a field's value without its name
 	mayHaveField := hidesFields && !isBinary && r.mayContainField(body)
 	text := bytes.TrimPrefix(body, []byte("\ufeff")) // without a byte order mark
+	needsSearch := mayHaveField || mayRepeatHeaders(body)
 	switch {
-	case (mayHaveField || mayRepeatHeaders(body)) && json.Valid(text):
+	case needsSearch && json.Valid(text):
 		redactor := r.redactJSON(text)
-		slices.Sort(redactor.reasons)
 		if len(redactor.reasons) == 0 {
 			return body, nil, nil
 		}
+		slices.Sort(redactor.reasons)
 		return append(redactor.out, text[redactor.copied:]...), slices.Compact(redactor.reasons), redactor.values
-	case isBinary || mayHaveField:
+	case isBinary || mayHaveField: // it is not JSON, so a field's value cannot be located
 		return []byte(Mask), []string{WholeBody}, []string{string(body)}
 	}
 	return body, nil, nil

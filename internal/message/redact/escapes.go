@@ -89,7 +89,7 @@ func decodeEscapedBytes(text string) (c rune, size int) {
 		data = append(data, byte(n))
 		ends = append(ends, size)
 	}
-	if len(data) == 0 || utf8.Valid(data) {
+	if utf8.Valid(data) { // this includes no data at all, where size is 0
 		c, _ = utf8.DecodeRune(data)
 		return c, size
 	}

@@ -104,7 +104,8 @@ func (m *Masker) isShortened(text string, words []word) bool {
 	}
 	// A common piece of a word counts as distinctive if the word before it is from a hidden value too.
 	if !distinctive && len(words) > 1 {
-		_, distinctive = m.words[words[len(words)-2].key()]
+		_, previousIsHidden := m.words[words[len(words)-2].key()]
+		distinctive = previousIsHidden
 	}
 	before := strings.TrimSuffix(text[:w.start], " ")
 	after := strings.TrimLeft(text[w.end:], " [\n")

@@ -25,17 +25,22 @@ const (
 	maxTextBytes       = 1 << 20  // a longer text is masked entirely
 	maxNumberBytes     = 64       // of a printed number
 	maxFragments       = 1 << 16  // also limits the edges
-	maxUnreadableBytes = 64 << 10 // kept of bodies that cannot be decoded; also the longest value that is unescaped
+	maxUnreadableBytes = 64 << 10 // kept of bodies that cannot be decoded
+	maxUnescapedBytes  = 64 << 10 // a longer value is added only with its escapes
 )
+
+// everyWord is the depth to pass to [Masker.addAllValues] for a value of which every word is hidden.
+const everyWord = maxQuoteDepth
 
 // AddBody adds the hidden values of a message's body, and returns the results of [Rules.Message].
 func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, values []string) {
 	body, hidden, values = m.rules.Message(message)
 	whollyHidden := values // the values of which every word is hidden
+	decodingFailed := body.Problem != nil && !errors.Is(body.Problem, content.ErrGuessed)
 	switch {
 	case len(values) == 0:
 		return body, hidden, values
-	case slices.Contains(hidden, WholeBody) && body.Problem != nil && !errors.Is(body.Problem, content.ErrGuessed):
+	case slices.Contains(hidden, WholeBody) && decodingFailed:
 		// The body could not be decoded, so values[0] is all of it. Its values can still be added if it is JSON, which
 		// is how protobuf without a schema is shown.
 		m.addUnreadable(values[0])
@@ -54,7 +59,7 @@ func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, va
 		_, _, whollyHidden = byNameOnly.Message(message)
 	}
 	for _, value := range whollyHidden {
-		m.addAllValues(value, maxQuoteDepth)
+		m.addAllValues(value, everyWord)
 	}
 	if body.BinaryTree() != nil {
 		m.addBinaryForms(message)
@@ -183,7 +188,7 @@ func (m *Masker) addNamedValues(text string, depth int, path ...string) {
 	}
 	plain, _ := unescape(text)
 	for _, s := range m.rules.namedValues(plain) {
-		m.addAllValues(plain[s.start:s.end], maxQuoteDepth)
+		m.addAllValues(plain[s.start:s.end], everyWord)
 	}
 }
 
@@ -202,7 +207,7 @@ func (m *Masker) add(value string) {
 		m.addWords(strconv.FormatFloat(n, 'f', -1, 64))
 	}
 	m.addWords(value)
-	if len(value) <= maxUnreadableBytes {
+	if len(value) <= maxUnescapedBytes {
 		if plain, offsets := unescape(value); offsets != nil {
 			m.addWords(plain)
 		}

@@ -47,8 +47,9 @@ func (r Rules) namedValues(text string) (spans []span) {
 			value := assignedValue(text, at+len(name))
 			// If the name is an XML tag, take all up to its end tag, or to the end of the text.
 			if strings.HasSuffix(lower[:at], "<") {
-				inner, _, _ := strings.Cut(lower[at:], "</"+name)
-				value = span{at + len(name), at + max(len(inner), len(name))}
+				element, _, _ := strings.Cut(lower[at:], "</"+name) // begins with the name
+				nameEnd := at + len(name)
+				value = span{nameEnd, max(at+len(element), nameEnd)}
 			}
 			if !slices.Contains(ignoredValues, lower[value.start:value.end]) {
 				spans = append(spans, value)

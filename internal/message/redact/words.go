@@ -45,7 +45,7 @@ func (w Words) Mask(text string) string {
 		if !w[strings.ToLower(text[start:end])] {
 			continue
 		}
-		if gap := text[min(maskedUpTo, start):start]; maskedUpTo == 0 || len(gap) > 1 {
+		if gap := text[maskedUpTo:start]; maskedUpTo == 0 || len(gap) > 1 {
 			out.WriteString(gap + Mask)
 		}
 		maskedUpTo = end

@@ -65,8 +65,12 @@ func (c *Client) Schema(ctx context.Context, kind, id string) (format, text stri
 		return "", "", nil, err
 	}
 	root, err := fetch(ctx)
-	if err != nil || root.format == sr.TypeJSON { // a JSON body is decoded without its schema
-		return root.format.String(), "", nil, c.handleError(err)
+	if err != nil {
+		c.forgetRefusedToken(err)
+		return root.format.String(), "", nil, safeError(err)
+	}
+	if root.format == sr.TypeJSON { // a JSON body is decoded without its schema
+		return root.format.String(), "", nil, nil
 	}
 	references, err = c.fetchReferences(ctx, root.references)
 	if err == nil && root.format == sr.TypeProtobuf {
@@ -108,7 +112,8 @@ func (c *Client) fetchReferences(ctx context.Context, pending []reference) (map[
 		}
 		other, err := ref.fetch(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("its reference %.100q: %w", ref.name, c.handleError(err))
+			c.forgetRefusedToken(err)
+			return nil, fmt.Errorf("its reference %.100q: %w", ref.name, safeError(err))
 		}
 		texts[ref.name] = other.text
 		pending = append(pending, other.references...)
@@ -116,14 +121,17 @@ func (c *Client) fetchReferences(ctx context.Context, pending []reference) (map[
 	return texts, nil
 }
 
-// handleError replaces err with an error that is safe to show: it has neither the URL nor the answer's body, which may
-// repeat a secret. After a 401, it also forgets the OAuth token, so that the next call gets a new one. It returns nil
-// for nil.
-func (c *Client) handleError(err error) error {
+// forgetRefusedToken forgets the OAuth token if the registry has answered 401, so that the next call gets a new one.
+func (c *Client) forgetRefusedToken(err error) {
+	if answer, ok := errors.AsType[*sr.ResponseError](err); ok && answer.StatusCode == http.StatusUnauthorized {
+		c.token = nil
+	}
+}
+
+// safeError replaces err with an error that is safe to show: it has neither the URL nor the answer's body, which may
+// repeat a secret. It returns nil for nil.
+func safeError(err error) error {
 	if answer, ok := errors.AsType[*sr.ResponseError](err); ok {
-		if answer.StatusCode == http.StatusUnauthorized {
-			c.token = nil
-		}
 		return statusError(answer.StatusCode)
 	}
 	if answer, ok := errors.AsType[*oauth2.RetrieveError](err); ok {

@@ -69,7 +69,7 @@ func (c *Client) ensureToken(ctx context.Context, conf *config, id, secret strin
 		ClientID: id, ClientSecret: secret, TokenURL: query.Get(paramTokenURL), Scopes: strings.Fields(query.Get(paramScope)),
 	}
 	c.token, err = grant.Token(context.WithValue(ctx, oauth2.HTTPClient, httpClient))
-	return c.handleError(err)
+	return safeError(err)
 }
 
 func newHTTPClient(conf *tls.Config) *http.Client {

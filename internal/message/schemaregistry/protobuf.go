@@ -33,16 +33,17 @@ func toDescriptors(root string, imports map[string]string) (string, map[string]s
 		files[name] = file
 	}
 	markMessageFields(files)
+	descriptors := map[string]string{}
 	for name, file := range files {
 		data, err := proto.Marshal(file)
 		if err != nil {
 			return "", nil, err
 		}
-		texts[name] = base64.StdEncoding.EncodeToString(data)
+		descriptors[name] = base64.StdEncoding.EncodeToString(data)
 	}
-	root = texts[rootName]
-	delete(texts, rootName)
-	return root, texts, nil
+	rootDescriptor := descriptors[rootName]
+	delete(descriptors, rootName)
+	return rootDescriptor, descriptors, nil
 }
 
 // parseProtobuf accepts .proto source or a descriptor in Base64, because some registries return whichever was

@@ -30,7 +30,8 @@ var wildcardsAsCommas = strings.NewReplacer("??", ", ", "?", ",")
 // */GROUP, which the pattern does not match.
 func (p QueuePattern) AsTopicList() string {
 	topics, group, hasGroup := strings.Cut(p.Text, "/")
-	if !hasGroup || !strings.Contains(strings.Trim(topics, "?"), "?") {
+	hasInnerWildcard := strings.Contains(strings.Trim(topics, "?"), "?") // a ? at either end separates no topics
+	if !hasGroup || !hasInnerWildcard {
 		return ""
 	}
 	return wildcardsAsCommas.Replace(topics) + "/" + group

@@ -16,15 +16,16 @@ import (
 // error which says that the counts may be too early.
 func (r *run) audit(ctx context.Context) error {
 	err := r.awaitIdle(ctx)
-	if err != nil && !errors.Is(err, errGraceOver) {
+	cutShort := errors.Is(err, errGraceOver)
+	if err != nil && !cutShort {
 		return err
 	}
-	if err == nil && r.ledger.account().Lost.Count > 0 {
+	if !cutShort && r.ledger.account().Lost.Count > 0 {
 		r.addProblem(r.searchUnrouted(ctx))
 	}
 	r.report.Messages = r.ledger.account()
 	r.report.Problems = append(r.report.Problems, r.report.Messages.problems()...)
-	if err != nil {
+	if cutShort {
 		return fmt.Errorf("messages that count as lost may still be on their way: %w", err)
 	}
 	if r.storeServer != nil {

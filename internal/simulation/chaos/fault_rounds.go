@@ -56,7 +56,8 @@ func (r *run) wantsMore(caused int, elapsed time.Duration) bool {
 		return true
 	}
 	hasTimeLeft := r.Duration == 0 || elapsed < r.Duration
-	return caused != r.Faults && hasTimeLeft
+	hasFaultsLeft := r.Faults == 0 || caused < r.Faults
+	return hasFaultsLeft && hasTimeLeft
 }
 
 // runFault causes one fault, and waits until the consumers work again. Faults must not overlap: Holdfast rightly parks

@@ -102,7 +102,8 @@ func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
 	killsServer := f.name == killBroker || f.name == loseLeader
 	if killsServer && strings.HasPrefix(schemeOf(r.URL), "amqp") {
 		// A killed RabbitMQ can lose a whole quorum queue that it has just declared: see docs/brokers/rabbitmq-faults.md.
-		if err := sleep(ctx, time.Until(r.declaredAt.Add(15*time.Second))); err != nil {
+		const minQueueAge = 15 * time.Second
+		if err := sleep(ctx, time.Until(r.declaredAt.Add(minQueueAge))); err != nil {
 			return err
 		}
 	}
@@ -113,7 +114,8 @@ func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
 	case r.Commands[f.name] != "":
 		return r.runUserCommand(ctx, f.name)
 	default: // skipReason has left only restart-broker and kill-broker, on the embedded broker
-		return r.restartEmbedded(ctx, !killsServer)
+		gracefully := !killsServer
+		return r.restartEmbedded(ctx, gracefully)
 	}
 }
 

@@ -155,7 +155,8 @@ func (l *ledger) recordParked(m *broker.Stored) {
 		reason = m.Capture.Reason
 	}
 	// Counting the reported calls would not do: an attempt that times out may be killed before it reports.
-	if reason == broker.ReasonExhausted && m.Capture.Attempt <= len(retryPolicy.Ladder) {
+	lastAttempt := len(retryPolicy.Ladder) + 1 // the first attempt, and one after each delay of the backoff
+	if reason == broker.ReasonExhausted && m.Capture.Attempt < lastAttempt {
 		reason = broker.Reason(fmt.Sprintf("exhausted at attempt %d", m.Capture.Attempt))
 	}
 	l.update(body.ID, func(e *ledgerEntry) {

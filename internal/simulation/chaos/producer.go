@@ -40,7 +40,7 @@ func (r *run) produce(ctx context.Context) {
 		_ = r.withOutlet(ctx, func(out broker.Outlet) error {
 			var lastSent time.Time
 			for out.Err() == nil && sleep(ctx, 20*time.Millisecond) == nil {
-				for r.ledger.sent()-r.highestID() < backlog || time.Since(lastSent) > maxSendInterval {
+				for r.messagesAhead() < backlog || time.Since(lastSent) > maxSendInterval {
 					r.send(out, kindOf(r.Seed, r.ledger.sent()), noPadding, func(error) {})
 					lastSent = time.Now()
 				}
@@ -51,12 +51,14 @@ func (r *run) produce(ctx context.Context) {
 	}
 }
 
-// highestID is the highest id that any consumer has reported.
-func (r *run) highestID() (highestReported int) {
+// messagesAhead returns how many messages were sent after the newest one that a consumer has reported.
+func (r *run) messagesAhead() int {
+	sent := r.ledger.sent()
+	highestReported := 0
 	for _, c := range r.consumers {
 		highestReported = max(highestReported, r.ledger.highestID(c.Name))
 	}
-	return highestReported
+	return sent - highestReported
 }
 
 // withOutlet calls do with an outlet: an asynchronous publisher for the source queue, which bypasses the proxies. It

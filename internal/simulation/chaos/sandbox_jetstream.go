@@ -106,7 +106,8 @@ func (j jetStreamSandbox) create(ctx context.Context, replicas int) error {
 	return j.withConn(ctx, func(ctx context.Context, js natsjs.JetStream) error {
 		s, err := js.CreateStream(ctx, natsjs.StreamConfig{Name: stream, Subjects: []string{subject}, Retention: natsjs.WorkQueuePolicy, Replicas: replicas})
 		if err == nil {
-			_, err = s.CreateConsumer(ctx, natsjs.ConsumerConfig{Durable: "work", AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1})
+			const unlimited = -1
+			_, err = s.CreateConsumer(ctx, natsjs.ConsumerConfig{Durable: "work", AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: unlimited})
 		}
 		return err
 	})

@@ -156,7 +156,9 @@ func (k kafkaSandbox) create(ctx context.Context, replicas int) error {
 func (k kafkaSandbox) isReady(ctx context.Context, admin kafkaAdmin) bool {
 	_, groupErr := admin.FetchOffsets(ctx, k.name)
 	ends, err := admin.ListEndOffsets(ctx, k.topic())
-	return err == nil && ends.Error() == nil && !kerr.IsRetriable(groupErr)
+	topicIsKnown := err == nil && ends.Error() == nil
+	awaitsCoordinator := kerr.IsRetriable(groupErr)
+	return topicIsKnown && !awaitsCoordinator
 }
 
 // remove deletes the run's topics. It leaves the consumer group to the broker, which forgets a group with its topics.

@@ -99,7 +99,8 @@ func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel
 	defer cancel()
 	hangUp := func() { _ = conn.CloseDeadline(time.Now().Add(time.Second)) }
 	defer hangUp()
-	defer context.AfterFunc(ctx, hangUp)()
+	stopWatching := context.AfterFunc(ctx, hangUp) // the client's calls take no context, so closing is what ends them
+	defer stopWatching()
 	ch, err := conn.Channel()
 	if err == nil {
 		err = calls(ch)
@@ -115,7 +116,8 @@ func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel
 func (r rabbitSandbox) create(ctx context.Context, _ int) error {
 	exchange, key := r.publishTarget()
 	return r.withChannel(ctx, func(ch *amqp.Channel) error {
-		if err := ch.ExchangeDeclare(exchange, "direct", true, false, false, false, nil); err != nil {
+		const durable = true // the other flags, such as auto-delete, are off
+		if err := ch.ExchangeDeclare(exchange, "direct", durable, false, false, false, nil); err != nil {
 			return err
 		}
 		return declareAndBind(ch, r.queue(), exchange, key, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": retryPolicy.Crashes + 1})
@@ -123,7 +125,8 @@ func (r rabbitSandbox) create(ctx context.Context, _ int) error {
 }
 
 func declareAndBind(ch *amqp.Channel, queue, exchange, key string, arguments amqp.Table) error {
-	if _, err := ch.QueueDeclare(queue, true, false, false, false, arguments); err != nil {
+	const durable = true // the other flags, such as auto-delete, are off
+	if _, err := ch.QueueDeclare(queue, durable, false, false, false, arguments); err != nil {
 		return err
 	}
 	return ch.QueueBind(queue, key, exchange, false, nil)

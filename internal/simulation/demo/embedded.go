@@ -68,8 +68,9 @@ func (s *Embedded) createSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	const unlimited = -1
 	_, err = s.js.CreateOrUpdateConsumer(ctx, sourceStream, natsjs.ConsumerConfig{
-		Durable: sourceConsumer, AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1,
+		Durable: sourceConsumer, AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: unlimited,
 	})
 	return err
 }

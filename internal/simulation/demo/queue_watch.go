@@ -24,8 +24,9 @@ func countQueue(ctx context.Context, backend Backend) incident.Queue {
 	depth, err := backend.Depth(ctx, q.Queue)
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
-	q.Held, _ = incident.Numbers(backend.Depth(ctx, backend.HoldPlace(q.Queue)))
-	if counter, can := backend.(optional.TotalsCounter); can {
+	holdQueue := backend.HoldPlace(q.Queue) // where postponed orders wait
+	q.Held, _ = incident.Numbers(backend.Depth(ctx, holdQueue))
+	if counter, hasTotals := backend.(optional.TotalsCounter); hasTotals {
 		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
 			q.Totals = &totals
 			q.Ready = totals.Ready.Or(q.Ready)

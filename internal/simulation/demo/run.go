@@ -46,7 +46,8 @@ func (d *Demo) Run(ctx context.Context) (Result, error) {
 func (d *Demo) awaitIdle(ctx context.Context) error {
 	err := d.awaitZero(ctx, func(ctx context.Context) (int, error) {
 		n, err := d.backend.Underway(ctx)
-		return max(n, int(d.consumer.Books().InFlight)), err
+		counters := d.consumer.Books()
+		return max(n, int(counters.InFlight)), err
 	})
 	if err != nil {
 		return err

@@ -97,9 +97,11 @@ type chunk struct {
 func (l *Link) depart(d Direction, data []byte) chunk {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := chunk{data: data, due: time.Now().Add(l.roundTrip / 2), trip: l.arrived[ToServer]}
+	c := chunk{data: data, due: time.Now().Add(l.roundTrip / 2)}
 	if d == ToServer {
-		c.trip = l.arrived[ToClient] + 1
+		c.trip = l.arrived[ToClient] + 1 // a request begins the next round trip
+	} else {
+		c.trip = l.arrived[ToServer] // an answer belongs to the latest request
 	}
 	return c
 }

@@ -67,17 +67,22 @@ func (s *Supervisor) runOnce() (again bool) {
 	return true
 }
 
-// terminate stops the process gracefully or kills it, and starts a new one if again is true.
-func (s *Supervisor) terminate(gracefully, again bool) {
+// termination says how to end a process.
+type termination struct {
+	gracefully bool // stop it, and do not kill it
+	again      bool // start a new one afterwards
+}
+
+func (s *Supervisor) terminate(how termination) {
 	done := make(chan struct{})
 	request := func(p *process) bool {
 		defer close(done)
-		if !gracefully {
+		if !how.gracefully {
 			p.kill()
 		} else if err := p.stop(); err != nil {
 			s.Fail(fmt.Errorf("%s: %w", s.Name, err))
 		}
-		return again
+		return how.again
 	}
 	select {
 	case s.requests <- request:
@@ -87,16 +92,16 @@ func (s *Supervisor) terminate(gracefully, again bool) {
 }
 
 // KillAndStart kills the process and starts a new one, as after a crash.
-func (s *Supervisor) KillAndStart() { s.terminate(false, true) }
+func (s *Supervisor) KillAndStart() { s.terminate(termination{again: true}) }
 
 // StopAndStart stops the process gracefully and starts a new one, as in a deploy.
-func (s *Supervisor) StopAndStart() { s.terminate(true, true) }
+func (s *Supervisor) StopAndStart() { s.terminate(termination{gracefully: true, again: true}) }
 
 // Stop ends the process gracefully, for good.
-func (s *Supervisor) Stop() { s.terminate(true, false) }
+func (s *Supervisor) Stop() { s.terminate(termination{gracefully: true}) }
 
 // Kill ends the process with SIGKILL, for good.
-func (s *Supervisor) Kill() { s.terminate(false, false) }
+func (s *Supervisor) Kill() { s.terminate(termination{}) }
 
 type process struct {
 	cmd    *exec.Cmd

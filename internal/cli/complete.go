@@ -24,7 +24,8 @@ func asksForCompletion(args []string) bool {
 }
 
 // addCompletion makes the shell complete queue names for cmd and its subcommands. It finds out where a queue's name
-// belongs from each command's usage line and from the names of its flags, so a new command needs no entry here.
+// belongs from each command's usage line and from the names of its flags, so there is no list of commands here.
+// [completerFor] says which usage lines it understands.
 func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
 		includeHoldfastQueues := name == "from" // --from may name one of Holdfast's own queues, such as orders.parked

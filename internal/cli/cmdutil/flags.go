@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
-// DefaultListLimit is the default --limit of a listing. A listing fetches each message with its body, so it reads all
-// of a long queue only if the user asks for that.
+// DefaultListLimit is the default --limit of listings such as holdfast parked. That command fetches each message with
+// its body, so it reads all of a long queue only if the user asks for that.
 const DefaultListLimit = 10_000
 
 // NoArgs rejects all arguments. Unlike cobra.NoArgs it does not quote them: one may be a URL with a

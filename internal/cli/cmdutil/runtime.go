@@ -91,8 +91,8 @@ func (r *Runtime) BrokerConfig(sharedParked bool) (app.Config, error) {
 }
 
 // NoteEmbeddedFolder tells the user, once, in which folder the command's broker keeps its data. That applies to an
-// embedded broker, which runs inside a Holdfast program. Commands call it when they have found nothing: a relative
-// folder depends on the current directory, so they may have read the wrong broker.
+// embedded broker, which runs inside a Holdfast program. Call it if a command has found nothing: a relative folder
+// depends on the current directory, so the command may have read the wrong broker.
 func (r *Runtime) NoteEmbeddedFolder() {
 	r.embeddedNoteOnce.Do(func() { r.NoteEmbeddedFolderOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) })
 }

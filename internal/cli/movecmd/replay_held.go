@@ -22,8 +22,8 @@ import (
 
 // countHolds adds a part for each hold queue from which the replay sends messages, and names the messages that it
 // leaves. It leaves all held messages if the count of another queue has failed. It also leaves them if the replay
-// redirects or changes messages, because a held message is still on its way to its own queue. A hold queue that --from
-// names does not come here.
+// redirects messages or edits their fields, because a held message is still on its way to its own queue. A hold queue
+// that --from names does not come here.
 func (j *replayJob) countHolds(ctx context.Context, afterError bool) (err error) {
 	f := j.flags
 	switch flags := f.detourArgs(); {

@@ -215,7 +215,7 @@ func (s *queueSearch) mayHaveLiveWork(q queues.FailureQueue, unrecorded int) boo
 
 // recordIfAllSkipped makes the result incomplete if a scan has passed over every message because of its source. The
 // user has then probably named the wrong source. In the shared parked queue, other sources' messages are to be
-// expected, so those count only with --from.
+// expected, so those count only in the queue of Named.From: that of --from, or the dead-letter queue of a single name.
 func recordIfAllSkipped(session *queuesession.Session, queue string, outcome triage.Outcome) (notices queuesession.Notices) {
 	skipped := outcome.Unknown
 	if session.Queues.Named.From != "" {

@@ -32,7 +32,7 @@ type moveSteps struct {
 	hidden   int // messages that no scan can reach: see [queuesession.Coverage.Hidden]
 }
 
-// count finds out how many messages the step would take, and adds them to preview. It changes nothing in the queue.
+// count finds out how many messages the step would take, and adds them to preview. It removes none of them.
 //
 // If the step takes a whole queue, the depth is enough. Otherwise count scans the queue, and puts the selected messages
 // into the set s.Counted, which limits the step to those very messages. To force the scan, set s.Counted to an empty

@@ -139,8 +139,8 @@ func withOtherStoreAdvice(err error) error {
 	return err
 }
 
-// checkQueues refuses a wrong queue name or namespace, which would look like a queue without parked messages. It does
-// so at every run, and not only when pruning is due.
+// checkQueues refuses a wrong queue name or namespace, which would look like a queue without parked messages. holdfast
+// inbox prune calls it at every run, and the sidecar only when pruning is due.
 func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 	const mustMatch = "nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer"
 	sources, err := optional.SourceNames(ctx, b, f.queues) // the names under which the queues' consumers park

@@ -91,8 +91,8 @@ func (s *SidecarStore) Run(ctx context.Context, r *cmdutil.Runtime, sidecar Side
 	})
 }
 
-// retention tells the pruning how to find the oldest parked message, whose inbox record a replay will need. It makes
-// the same checks as holdfast inbox prune. The pruning asks about once a day, so the failure store is opened anew each
+// retention tells the pruning how to find the oldest parked message, whose inbox record a replay will need. It checks
+// the queues as holdfast inbox prune does. The pruning asks about once a day, so the failure store is opened anew each
 // time.
 //
 // Only the handlers know which queue uses which consumer name in the inbox, so the parked messages of all queues count

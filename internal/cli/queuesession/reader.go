@@ -152,8 +152,8 @@ func BrowseForbidden(found queues.FailureQueue, err error) bool {
 	return found.Role != "" && cmdutil.IsAny(err, broker.ErrPermission)
 }
 
-// CountDiscovered counts the messages of a queue that Holdfast has found. One such queue must not stop the command, so
-// if it cannot be read, or not without consent, the result is a reason to skip it and no error. A queue without a role
+// CountDiscovered counts the messages of a queue that Holdfast has found. If the user lacks the permission to read it,
+// or has not given the consent that it needs, the result is a reason to skip it and no error. A queue without a role
 // was named by the user, and goes to [Reader.Count].
 func (r *Reader) CountDiscovered(ctx context.Context, from broker.Sifter, found queues.FailureQueue, intent Intent) (depth broker.Depth, reasonToSkip string, err error) {
 	if found.Role == "" {

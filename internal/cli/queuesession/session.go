@@ -38,8 +38,9 @@ type Session struct {
 
 // Options are the settings of [Open] that the user does not choose.
 type Options struct {
-	// ScansOnce says that the command scans no queue twice. Otherwise, on a broker that counts each read as a delivery,
-	// the driver may keep the messages between scans, so that several scans count as one.
+	// ScansOnce says that the command scans no queue twice, apart from samples that have no side effect. Otherwise, on
+	// a broker that counts each read as a delivery, the driver may keep the messages between scans, so that several
+	// scans count as one.
 	ScansOnce bool
 
 	// ListWithin bounds the wait for RabbitMQ's list of queues. 0 means [app.DefaultTimeout].

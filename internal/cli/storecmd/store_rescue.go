@@ -105,7 +105,8 @@ func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
 	f.messageCounts[path]++
 	entry := triage.NewEntry(m, triage.Detail{Headers: true, Body: true})
 	// Removal tells an import that this message has left its queue, so an equal one that is there now is another
-	// message. The value is the same in each run, so two rescues write the same line for a message.
+	// message, unless it has the same id. The value is the same in each run, so two rescues write the same line for a
+	// message.
 	entry.Removal = "store"
 	return json.NewEncoder(f.files[path]).Encode(entry)
 }

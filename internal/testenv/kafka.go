@@ -43,7 +43,7 @@ type Kafka struct {
 	// PEM files: the authority behind the server's certificate, and the client's certificate.
 	CAFile, CertFile, KeyFile string
 
-	services string // path of scripts/services, or "" for a broker that somebody else runs
+	servicesScript string // path of scripts/services, or "" for a broker that somebody else runs
 }
 
 // Kafkas returns the brokers that run, oldest first. It records each missing one, and skips the test if none runs.
@@ -110,7 +110,7 @@ func NeedKafka(t testing.TB, name string) Kafka {
 // process.
 func (k Kafka) lock(t testing.TB, mode lockMode) (unlock func()) {
 	t.Helper()
-	if k.services == "" { // somebody else runs it, so no test can stop it
+	if k.servicesScript == "" { // somebody else runs it, so no test can stop it
 		return func() {}
 	}
 	f, err := os.Open(k.CAFile)
@@ -138,7 +138,7 @@ func findKafka(t testing.TB, name string) (k Kafka, reason string) {
 		Name: name, URL: "kafka://" + get("PLAINTEXT"), Address: get("PLAINTEXT"), TLSAddress: get("TLS"),
 		MutualTLSAddress: get("MTLS"), SASLAddress: get("SASL_PLAINTEXT"), SASLTLSAddress: get("SASL_SSL"),
 		CAFile: file("ca.pem"), CertFile: file("client.pem"), KeyFile: file("client.key"),
-		services: env.get("HOLDFAST_SERVICES"),
+		servicesScript: env.get("HOLDFAST_SERVICES"),
 	}
 	if k.Address == "" {
 		return Kafka{}, "not running (make services)"
@@ -180,12 +180,12 @@ func (k Kafka) Ctl(t testing.TB, tool string, args ...string) string {
 // runServicesScript runs one verb of scripts/services on this broker, and returns what it printed.
 func (k Kafka) runServicesScript(t testing.TB, verb string, args ...string) string {
 	t.Helper()
-	if k.services == "" {
+	if k.servicesScript == "" {
 		Skip(t, k.Name, "not run by scripts/services, so it cannot be told to "+verb)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), serviceTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, k.services, append([]string{verb, k.Name}, args...)...)
+	cmd := exec.CommandContext(ctx, k.servicesScript, append([]string{verb, k.Name}, args...)...)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -25,7 +25,7 @@ type RabbitMQ struct {
 	URL           string // amqp URL of the default vhost, with credentials
 	ManagementURL string // http URL with credentials, without a path
 
-	services string // path of scripts/services, or "" for a broker that somebody else runs
+	servicesScript string // path of scripts/services, or "" for a broker that somebody else runs
 }
 
 // rabbitMQNames are the RabbitMQ servers of scripts/services, oldest version first: 3.10, 4.2 and 4.3.
@@ -108,10 +108,10 @@ func findRabbitMQ(t testing.TB, name string) (r RabbitMQ, reason string) {
 	}
 	key := variablePrefix(name)
 	r = RabbitMQ{
-		Name:          name,
-		URL:           env.get(key + "_URL"),
-		ManagementURL: env.get(key + "_MANAGEMENT_URL"),
-		services:      env.get("HOLDFAST_SERVICES"),
+		Name:           name,
+		URL:            env.get(key + "_URL"),
+		ManagementURL:  env.get(key + "_MANAGEMENT_URL"),
+		servicesScript: env.get("HOLDFAST_SERVICES"),
 	}
 	if r.URL == "" || r.ManagementURL == "" {
 		return RabbitMQ{}, "not running (make services)"
@@ -136,10 +136,10 @@ func (r RabbitMQ) Ctl(t testing.TB, args ...string) string {
 // CtlCommand returns the shell command that runs rabbitmqctl against the broker. Append the arguments.
 func (r RabbitMQ) CtlCommand(t testing.TB) string {
 	t.Helper()
-	if r.services == "" {
+	if r.servicesScript == "" {
 		Skip(t, r.Name, "not run by scripts/services, so there is no rabbitmqctl for it")
 	}
-	return r.services + " ctl " + r.Name
+	return r.servicesScript + " ctl " + r.Name
 }
 
 // Kill ends the broker with SIGKILL. When the test ends, the broker is started again if necessary.
@@ -165,12 +165,12 @@ func (r RabbitMQ) Restart(t testing.TB) {
 // runServicesScript runs one verb of scripts/services on this broker.
 func (r RabbitMQ) runServicesScript(t testing.TB, verb string, args ...string) string {
 	t.Helper()
-	if r.services == "" {
+	if r.servicesScript == "" {
 		Skip(t, r.Name, "not run by scripts/services, so it cannot be told to "+verb)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), serviceTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, r.services, append([]string{verb, r.Name}, args...)...)
+	cmd := exec.CommandContext(ctx, r.servicesScript, append([]string{verb, r.Name}, args...)...)
 	cmd.WaitDelay = time.Second
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -192,7 +192,7 @@ type logKey struct {
 func (r RabbitMQ) logOnFailure(t testing.TB) {
 	key := logKey{t, r.Name}
 	_, already := logsRegistered.LoadOrStore(key, true)
-	if already || r.services == "" {
+	if already || r.servicesScript == "" {
 		return
 	}
 	t.Cleanup(func() {
@@ -206,7 +206,7 @@ func (r RabbitMQ) logOnFailure(t testing.TB) {
 func (r RabbitMQ) logTail() string {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, r.services, "logs", r.Name).CombinedOutput()
+	out, err := exec.CommandContext(ctx, r.servicesScript, "logs", r.Name).CombinedOutput()
 	if err != nil {
 		return fmt.Sprintf("(no log: %v)\n%s", err, out)
 	}

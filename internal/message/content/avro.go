@@ -120,7 +120,7 @@ func (r *avroReader) value(t *avroType, depth int) *Value {
 	restBefore := r.rest
 	v := r.nonUnionValue(t, depth)
 	v.raw = restBefore[:len(restBefore)-len(r.rest)]
-	if v.Kind != Null {
+	if v.Kind != Null { // a path cannot name the branch null
 		v.Branch = branch
 	}
 	r.textBytes += len(v.Text)

@@ -26,7 +26,7 @@ const (
 	localLayout = time.DateOnly + "T" + clockLayout
 )
 
-// avroTimes has the logical types for times, by their plain type and their logicalType.
+// avroTimes has the logical types for times, by the pair of their plain type and their logicalType.
 var avroTimes = map[[2]string]avroTime{
 	{"int", "date"}:                    {24 * time.Hour, time.DateOnly},
 	{"int", "time-millis"}:             {time.Millisecond, clockLayout},

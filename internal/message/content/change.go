@@ -148,6 +148,7 @@ func (c Change) jsonInPlaceOf(old byte) (string, error) {
 	if kindOf(old) == Null {
 		return value, nil
 	}
+	// The Value exists only to get mustBe's wording for a wrong type.
 	if err := (&Value{Kind: kindOf(value[0])}).mustBe(kindOf(old)); err != nil {
 		return "", fmt.Errorf("%w, as it is now; for another type, write := and JSON", err)
 	}

@@ -203,7 +203,7 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 		return errNoField
 	case s.Verb == Convert:
 		return s.convertEntry(e, depth)
-	case s.Verb == Rename && e.nameEnd == 0:
+	case s.Verb == Rename && e.nameEnd == 0: // e is an item
 		return errors.New("an item of a list has no name")
 	case s.Verb == Rename:
 		return s.replace(e.start, e.nameEnd, quoted(s.Value))

@@ -25,7 +25,8 @@ func Encode(m *broker.Message, text []byte, headers map[string]any) ([]byte, err
 	original, edited := Decode(m), Edited(m, text, headers)
 	switch {
 	case len(text) == 0, !isPlainText(text), bytes.Equal(text, m.Body), declaredFormatOf(m) != declaredFormatOf(edited):
-		// There is no text to encode, or the original's format no longer applies.
+		// There is nothing to encode, because text is empty, binary, or the original body itself. Or the headers now
+		// declare another format.
 		return text, CheckEncoded(m, text, headers)
 	case bytes.Equal(text, original.Text): // nothing was edited
 		return m.Body, nil

@@ -209,7 +209,7 @@ func (r *protobufReader) entryPart(f protoreflect.FieldDescriptor, parts []*wire
 func (b *Body) readRawProtobuf() {
 	var r protobufReader
 	records, ok := splitRecords(string(b.Text))
-	if tree := r.unnamedFields(records, 0); ok && r.err == nil {
+	if tree := r.unnamedFields(records, 0); ok && r.err == nil { // the body is valid protobuf, and within the limits
 		// The caller already reports why no schema was used.
 		_ = b.addDocument("protobuf without a schema", document{tree: tree})
 	}

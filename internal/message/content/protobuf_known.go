@@ -159,7 +159,7 @@ func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
 		return nil, errUnreadableEdit
 	case !hasSpecialJSON(d):
 		contentBytes, err = w.message(d, anyContent(was), anyContent(now))
-	case now.Member(anyValueMember) == nil || len(now.Children) != 2:
+	case now.Member(anyValueMember) == nil || len(now.Children) != 2: // the type's URL and the value
 		return nil, errors.New("it must have the members @type and value")
 	default:
 		contentBytes, err = w.message(d, nil, now.Member(anyValueMember))

@@ -56,6 +56,7 @@ func Append(b []byte, m *broker.Stored) []byte {
 	for _, text := range stringFields(m) {
 		b = appendText(b, *text)
 	}
+	// Lap counts how often the message has waited in the hold queue.
 	for _, n := range [...]int64{int64(m.Message.Attempt), int64(m.Message.Lap), int64(m.Expiration)} {
 		b = binary.AppendVarint(b, n)
 	}

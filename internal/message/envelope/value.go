@@ -49,7 +49,7 @@ func appendTable(b []byte, table map[string]any) []byte {
 }
 
 func appendValue(b []byte, value any) []byte {
-	switch v := typed.Plain(value).(type) {
+	switch v := typed.Plain(value).(type) { // Plain converts a driver's own types, such as amqp.Table
 	case nil:
 		return append(b, tagNull)
 	case string:

@@ -62,7 +62,7 @@ var (
 	camelCase           = regexp.MustCompile(`([a-z])([A-Z])`)
 
 	// These match what a dead-letter queue's name adds to the name of its source: .dlq in orders.dlq, dlq. in
-	// dlq.orders, and .dlq.eu in orders.dlq.eu.
+	// dlq.orders, and .dlq.eu in orders.dlq.eu. At either end, any of the words counts; in the middle, only a sure one.
 	suffixPattern = regexp.MustCompile(`(?i)` + wordStart + wordsWith(noTrait) + optionalNoun + `$`)
 	prefixPattern = regexp.MustCompile(`(?i)^` + wordsWith(noTrait) + optionalNoun + separator)
 	infixPattern  = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(sureEvenInWord) + `|` + wordsWith(sureAsWord) + `)` + separator + `.*`)

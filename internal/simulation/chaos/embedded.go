@@ -28,12 +28,12 @@ func Embed(ctx context.Context, getenv func(string) string, out io.Writer) error
 		return err
 	}
 	options.Listen = "127.0.0.1:0"
-	options.Wait = recoveryTimeout
+	options.Wait = recoveryTimeout // how long Start waits for the server to be ready
 	server, err := embedded.Start("broker", options)
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintln(out, server.Login()); err == nil {
+	if _, err := fmt.Fprintln(out, server.Login()); err == nil { // Login is the URL with the token
 		<-ctx.Done()
 	}
 	return server.Close()

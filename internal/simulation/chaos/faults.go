@@ -192,7 +192,7 @@ func (r *run) drop(ctx context.Context, rng *rand.Rand) error {
 	for _, c := range r.victims(rng) {
 		direction := []netfault.Direction{netfault.ToServer, netfault.ToClient}[rng.IntN(2)]
 		c.proxy.Drop(direction, true)
-		defer c.proxy.Reset()
+		defer c.proxy.Reset() // closes the connections, and ends the dropping
 	}
 	return sleep(ctx, randomDuration(rng, 100*time.Millisecond, time.Second))
 }

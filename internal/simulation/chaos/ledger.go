@@ -48,13 +48,13 @@ type handlerCall struct {
 
 // ledgerEntry records the history of one message.
 type ledgerEntry struct {
-	kind         messageKind
-	confirmed    bool            // by the broker, to the producer
-	calls        int             // of a handler
-	done         int             // how many of those calls succeeded
-	parked       []broker.Reason // the distinct reasons of its parked copies
-	parkedCopies int
-	foundIn      string // the queue in which the audit found it stranded, if any
+	kind            messageKind
+	confirmed       bool            // by the broker, to the producer
+	calls           int             // of a handler
+	done            int             // how many of those calls succeeded
+	parked          []broker.Reason // the distinct reasons of its parked copies
+	parkedCopyCount int
+	foundIn         string // the queue in which the audit found it stranded, if any
 
 	unmarked            int  // unmarked calls, except the repetitions that a killed broker explains
 	faultAtLastUnmarked int  // the number of the latest fault at its last unmarked call
@@ -160,7 +160,7 @@ func (l *ledger) recordParked(m *broker.Stored) {
 		reason = broker.Reason(fmt.Sprintf("exhausted at attempt %d", m.Capture.Attempt))
 	}
 	l.update(body.ID, func(e *ledgerEntry) {
-		e.parkedCopies++
+		e.parkedCopyCount++
 		if !slices.Contains(e.parked, reason) {
 			e.parked = append(e.parked, reason)
 		}
@@ -200,7 +200,7 @@ func (l *ledger) isSettled(id int) (settled bool) {
 	return settled
 }
 
-// account counts the messages by their outcome so far.
+// account returns the counts of the messages by their outcome so far. It changes nothing.
 func (l *ledger) account() *Account {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -214,7 +214,7 @@ func (l *ledger) account() *Account {
 		if e.done > 1 {
 			a.Repeated++
 		}
-		if e.parkedCopies > 1 {
+		if e.parkedCopyCount > 1 {
 			a.ParkedTwice++
 		}
 		if e.forgotten {

@@ -32,6 +32,7 @@ func parkedText(waiting failures.GroupList) string {
 		countWithNoun(int(waiting.Messages.N), "parked order"), countWithNoun(waiting.Total, "group"), waiting.Groups[0].Title)
 }
 
+// trialText announces the plan that runs before the fix. ToGo counts the orders that it has not reached yet.
 func trialText(p failures.Plan) string {
 	return fmt.Sprintf("the bug is still there, but plan %d replays %s; it tries one first", p.ID, countWithNoun(int(p.ToGo()), "order"))
 }

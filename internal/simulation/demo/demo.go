@@ -64,6 +64,7 @@ func New(backend Backend, cfg Config) (*Demo, error) {
 	}
 	d := &Demo{backend: backend, cfg: cfg, ledger: ledger, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
 	d.events = newEventPrinter(cfg.OnExample)
+	// Billing's outage begins after a quarter of the orders.
 	d.service = &service{
 		ledger:  ledger,
 		work:    cfg.Pace.chargeTime(ledger.orders),

@@ -152,8 +152,8 @@ func (l *ledger) isDoneLocked(id string) bool {
 	return l.counts[id][effectCharged] > 0 || l.counts[id][effectDiscarded] > 0
 }
 
-// done reports whether nothing is left to do for an order.
-func (l *ledger) done(id string) bool {
+// isDone reports whether nothing is left to do for an order.
+func (l *ledger) isDone(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.isDoneLocked(id)

@@ -43,7 +43,7 @@ func TestALedgerSurvivesReopening(t *testing.T) {
 			t.Errorf("%s %d times, not %d", e, n, want)
 		}
 	}
-	if found.orders != 40 || !found.done("order-001") || found.done("order-002") {
+	if found.orders != 40 || !found.isDone("order-001") || found.isDone("order-002") {
 		t.Errorf("%+v", found)
 	}
 }

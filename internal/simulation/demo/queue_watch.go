@@ -22,7 +22,7 @@ func watchQueue(server *failures.Server, backend Backend) {
 func countQueue(ctx context.Context, backend Backend) incident.Queue {
 	q := incident.Queue{Source: incident.Source{Broker: BrokerName, Queue: backend.Queue()}}
 	depth, err := backend.Depth(ctx, q.Queue)
-	q.Ready, q.Consumers = incident.Numbers(depth, err)
+	q.Ready, q.Consumers = incident.Numbers(depth, err) // either may be incident.Unknown
 	q.Trouble = incident.TroubleOf(err)
 	holdQueue := backend.HoldPlace(q.Queue) // where postponed orders wait
 	q.Held, _ = incident.Numbers(backend.Depth(ctx, holdQueue))

@@ -53,7 +53,7 @@ func (s *service) handler() holdfast.Handler {
 
 func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) error {
 	switch {
-	case s.ledger.done(o.ID):
+	case s.ledger.isDone(o.ID):
 		return s.record(effectDuplicate, o.ID, nil)
 	case o.Test:
 		return s.record(effectDiscarded, o.ID, holdfast.Discard(errTest))

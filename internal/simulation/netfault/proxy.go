@@ -186,7 +186,7 @@ func (p *Proxy) serve(dial Dialer, client net.Conn) {
 	defer p.mu.Unlock()
 	refused := p.faults.refuseNext || time.Now().Before(p.faults.refuseUntil)
 	if p.closed || refused {
-		p.faults.refuseNext = false
+		p.faults.refuseNext = false // it applies to one connection
 		client.Close()
 		server.Close()
 		return

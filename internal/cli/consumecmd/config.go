@@ -157,8 +157,8 @@ func quoteUnknownSettings(v settings.Value, fields settings.Fields) {
 
 var plainName = regexp.MustCompile(`^[a-z_]+$`)
 
-// readSetting sets a flag from its setting v. The methods of v record any mistake themselves. The flag then keeps its
-// default, so that no further mistake follows from the first.
+// readSetting sets a flag from its setting v. The methods of v record any mistake themselves. A number or a duration
+// then keeps its default, so that no further mistake follows from the first.
 func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	flag.Changed = true
 	switch list, isList := flag.Value.(pflag.SliceValue); {

@@ -30,9 +30,9 @@ func (f *serveFlags) config(r *cmdutil.Runtime) holdfast.ServeConfig {
 	return holdfast.ServeConfig{URL: r.FlagOrEnv(f.url, cmdutil.Variables{"HOLDFAST_SERVE_URL"}), Token: r.Getenv("HOLDFAST_SERVE_TOKEN"), Required: f.required}
 }
 
-// checkServe is the part of --check that asks serve about each queue. A wrong token is an error. Other failures are
-// only warnings unless serve is required, because serve may be down for a moment, or discover the queue only after its
-// consumer's first start.
+// checkServe is the part of --check that asks serve about each queue. A malformed URL or a wrong token is an error.
+// Other failures are only warnings unless serve is required, because serve may be down for a moment, or discover the
+// queue only after its consumer's first start.
 func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig, queues []*queueFlags) (problems error) {
 	if serve.URL == "" {
 		return nil

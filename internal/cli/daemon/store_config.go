@@ -94,8 +94,9 @@ func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db
 	isGuess := db.Guessed(r)   // at most DATABASE_URL names a database
 	storeInFile := c.Store.URL != ""
 
-	// MySQL cannot hold a failure store, but it can hold a service's outbox, which serve shows. So MySQL is taken for
-	// the outbox if the file names a database for the store, or if serve only raises alarms.
+	// MySQL cannot hold a failure store, but it can hold a service's outbox, which serve shows. So MySQL in the flag or
+	// HOLDFAST_STORE is taken for the outbox if the file names a database for the store, or if serve only raises
+	// alarms.
 	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
 	namedForHoldfast := r.FlagOrEnv(db.URL, ownVariable) != ""
 	if f.isServe && givenDB.IsMySQL() && namedForHoldfast {

@@ -16,7 +16,7 @@ import (
 //
 // Only the program knows which messages are requests. Before it begins one, it gives the sidecar the reply for a
 // failure, and later the reply for a success (keepReply). When the call ends, even by a timeout, answerCaller sends the
-// one that applies, and discards a request that has failed.
+// one that applies, and discards a request that has failed (but see replyIfRejected).
 
 // replyTime says when the sidecar sends a reply that the program has given to it.
 type replyTime string

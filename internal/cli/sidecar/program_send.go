@@ -67,7 +67,7 @@ func (s *programSender) begin(line *programInput) {
 }
 
 // beginReply is like begin, but passes the line to the function reply. Replies need no sendOrder, because the program
-// waits for the result of each before it sends the next.
+// waits for the result of each before it sends the next for the same request.
 func (s *programSender) beginReply(line *programInput, reply func(*programInput) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

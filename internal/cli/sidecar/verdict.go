@@ -96,9 +96,9 @@ A worker prints {"ready":true}. Then it reads a line of JSON for each message, a
 
 // verdictForStatus maps the status of a response that has no Holdfast-Verdict header.
 //
-// Some codes are about the message (malformed, park), load (busy) or a transient fault (retry). All others point to a
-// misconfigured sidecar: a wrong method, a missing token, a redirect to a login page. Their verdict is hold, because
-// the message is not to blame, and retries would park the whole queue within minutes.
+// Some codes are about the message (malformed, park), load (busy) or a transient fault (retry, suspect). All other
+// failures point to a misconfigured sidecar: a wrong method, a missing token, a redirect to a login page. Their verdict
+// is hold, because the message is not to blame, and retries would park the whole queue within minutes.
 func verdictForStatus(code int) verdict {
 	switch code {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:

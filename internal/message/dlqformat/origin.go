@@ -23,8 +23,8 @@ type Claim struct {
 	// KeyOnly is true if an empty Exchange means "not known", and not AMQP's default exchange.
 	KeyOnly bool
 
-	// Moved is true if the library itself has published the message to the dead-letter queue. It has then copied all
-	// headers, so an x-death among them may be old, or made up by the producer.
+	// Moved is true if the library itself has published the message to the dead-letter queue. Most libraries then copy
+	// all headers, so an x-death among them may be old, or made up by the producer.
 	Moved bool
 
 	// Disputed is true if several libraries say that they have moved the message.

@@ -21,7 +21,7 @@ type Payload struct {
 
 // PayloadOf returns the message that failed, without the counters and errors in its body. It uses the same format as
 // [Read], so that what is shown and what is sent agree. If the message cannot be restored ([Refusal]), nothing is
-// unwrapped. It never writes to l.
+// unwrapped. Neither is a report of EasyNetQ or Sneakers, which [Unwrap] opens. It never writes to l.
 func PayloadOf(l DeadLetter) Payload {
 	p := Payload{Body: l.Body}
 	if lib, _ := libraryOf(l); lib.payload != nil {

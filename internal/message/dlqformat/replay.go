@@ -18,8 +18,8 @@ func RenewBody(body []byte) []byte {
 	return renewCeleryEnvelope(renewDramatiq(body))
 }
 
-// Refusal says why l cannot be replayed, or returns "". Either the message that failed cannot be restored from l, or
-// its library would drop a copy that fails again.
+// Refusal says why l cannot be replayed, or returns "". Either the message that failed cannot be restored from l with
+// certainty, or its library would drop a copy that fails again.
 func Refusal(l DeadLetter) string {
 	if _, err := Unwrap(l); err != nil {
 		return "its library has wrapped it, and the original cannot be restored: " + err.Error()

@@ -9,7 +9,7 @@
 //
 // Start with [Of]. Its steps are to find the cause and its place (cause.go, line.go, trace*.go), to drop quoted data
 // and sort lists (quoted_data.go, sets.go), and to mask values (scanner*.go). [Join] merges titles that differ only in
-// a name, and [Shorten] cuts a long error so that it keeps its group.
+// a name, and [Shorten] cuts a long stack trace so that it keeps its group.
 package fingerprint
 
 import (

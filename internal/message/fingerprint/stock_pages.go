@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// If Holdfast's sidecar calls an HTTP service, the service's answer becomes the error. By default, web frameworks
+// If Holdfast's sidecar calls an HTTP service, the service's answer becomes the error. By default, many web frameworks
 // answer every exception with the same stock page, so all bugs land in one group. This file recognises those pages, and
 // suggests code that returns the exception instead.
 

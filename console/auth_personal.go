@@ -92,6 +92,15 @@ func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (
 	return p, nil
 }
 
+// userKey tells users apart in a cache. The name alone does not, because a token in the configuration may have a person's
+// name, and other rights.
+type userKey struct{ name, via string }
+
+func (p *principal) key() userKey {
+	name, via := p.identity()
+	return userKey{name, via}
+}
+
 // identity returns what [personalToken.belongsTo] compares. For a request with a personal token, via is how the token's
 // owner had signed in.
 func (p *principal) identity() (name, via string) {

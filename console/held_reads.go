@@ -36,7 +36,7 @@ const (
 )
 
 type heldReadKey struct {
-	user   string // each user has their own queues
+	user   userKey // each user has their own queues
 	filter failures.Filter
 	rules  string // the maskingRules by which the examples were masked
 }
@@ -74,7 +74,7 @@ func (rc *requestContext) readHeld(f failures.Filter, failedInHolds int64, polic
 
 // awaitHeld waits for a read for up to maxWait. After that it returns the previous read, or an incomplete zero value.
 func (rc *requestContext) awaitHeld(f failures.Filter, failedInHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
-	task := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.Name, f, maskingRules(policy)}, failedInHolds)
+	task := rc.heldReads.get(rc.storeFor(Reader).Plans, heldReadKey{rc.user.key(), f, maskingRules(policy)}, failedInHolds)
 	select {
 	case <-task.done:
 		return task.heldRead

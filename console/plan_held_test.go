@@ -6,6 +6,7 @@ import (
 	"html"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -201,4 +202,37 @@ func TestThePreviewAsksAboutAWrapperAndOffersMalformedMessages(t *testing.T) {
 	preview := s.open("plans/1", nil, "Start: replay 1", "may be a wrapper", `id="wrappers" required`)
 	s.follow(preview, "malformed", "Replay 2 messages")
 	s.startAndAwait(2, 2)
+}
+
+func TestATokenDoesNotGetTheHeldMessagesOfAPersonWithItsName(t *testing.T) {
+	s := newReplaySite(t)
+	s.fail(3, "", "no rate")
+	s.awaitCounts(0, 3)
+	counts := func(queue string) incident.Queue {
+		return incident.Queue{Source: incident.Source{Broker: "main", Queue: queue}, Consumers: 1, Held: 3}
+	}
+	s.must(s.store.SourceQueues().Record(s.Context(), incident.Survey{Queues: []incident.Queue{counts("orders"), counts("billing")}}))
+	secret := secretOf("file")
+	console, err := Handler(Config{Store: s.store, Access: Access{
+		Proxy:  &Proxy{From: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, UserHeader: "User"},
+		Grants: []Grant{{Users: []string{"anna"}, Permission: Permission{Role: Reader, Queues: []string{"orders"}}}},
+		Tokens: []Token{{Name: "anna", Secret: secret, Permission: Permission{Role: Reader, Queues: []string{"billing"}}}},
+	}})
+	s.must(err)
+	groupsFor := func(header, value string) string {
+		request := httptest.NewRequestWithContext(s.Context(), http.MethodGet, "/api/v1/failures?unstored=true", nil)
+		request.Header.Set(header, value)
+		answer := httptest.NewRecorder()
+		console.ServeHTTP(answer, request)
+		if answer.Code != http.StatusOK {
+			t.Fatalf("status %d: %s", answer.Code, answer.Body)
+		}
+		return answer.Body.String()
+	}
+	if got := groupsFor("User", "anna"); !strings.Contains(got, "no rate") {
+		t.Fatalf("the person does not see her held messages: %s", got)
+	}
+	if got := groupsFor("Authorization", "Bearer "+secret); strings.Contains(got, "no rate") {
+		t.Errorf("the token for billing sees the errors of orders: %s", got)
+	}
 }

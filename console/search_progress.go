@@ -15,10 +15,10 @@ import (
 
 var errSearchStopped = httpErrorf(http.StatusConflict, "you have stopped this search")
 
-// searchKey names a search by its user's name and its filter. So links and forms need no id for it, and a user finds
-// only the searches that run under their name.
+// searchKey names a search by its user and its filter. So links and forms need no id for it, and a user finds only
+// their own searches.
 type searchKey struct {
-	user   string
+	user   userKey
 	filter failures.Filter
 }
 
@@ -39,7 +39,7 @@ func (all *runningSearches) find(key searchKey) (found []*runningSearch) {
 	return found
 }
 
-func searchKeyOf(rc *requestContext) searchKey { return searchKey{rc.user.Name, rc.params.filter()} }
+func searchKeyOf(rc *requestContext) searchKey { return searchKey{rc.user.key(), rc.params.filter()} }
 
 // stoppable lets users follow and stop the search of a route.
 func (r route) stoppable() route {

@@ -214,8 +214,8 @@ func findCycles(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
-// findExpiringQueues finds durable queues with x-expires. That is usual for the queue of a single client, so all such
-// queues share one remark.
+// findExpiringQueues finds durable queues with x-expires. That is usual for the queue of a single client, so those
+// share one remark. Others get a warning each.
 func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 	var singleClientQueues []string
 	for _, q := range v.queues {

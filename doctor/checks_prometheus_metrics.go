@@ -37,7 +37,8 @@ func findMissingMetrics(f *Facts) (found []Finding) {
 
 // expectedMetrics lists, for each kind of process, the metrics that it exposes from its start. If Prometheus scrapes
 // such a process and lacks one of them, something is wired wrongly. The table omits metrics that depend on the broker,
-// the tables or the settings, because their absence proves nothing.
+// the tables or the settings, because their absence proves nothing. An exception is holdfast_connections_blocked, which
+// serve exposes only if it sees RabbitMQ's nodes.
 var expectedMetrics = []struct {
 	marker  string // a metric that shows that such a process is scraped
 	process string // the kind of process, for the evidence

@@ -14,7 +14,7 @@ import (
 func findUnusable(f *Facts, v *vhost) []Finding {
 	services := f.servicePermissions(v.name)
 	if len(services) == 0 {
-		return nil // no user has narrow permissions, so they show nothing
+		return nil // no user is known to have narrow permissions, so they show nothing
 	}
 	usable := func(name string) bool {
 		return slices.ContainsFunc(services, func(g permissionPatterns) bool { return g.allow(read, name) || g.allow(write, name) })

@@ -4,7 +4,8 @@
 // A [Check] is a pure function of [Facts], which are gathered first, with a bounded number of calls. [Examine] runs all
 // checks. [Report.Blind] lists what the doctor could not see: there, an empty report proves nothing.
 //
-// A false alarm costs more than a missed fault. So where a healthy system can look the same, a check reports at [Info].
+// A false alarm costs more than a missed fault. So where a healthy system can look the same, a check usually reports at
+// [Info].
 //
 // To read the source, start at check.go and facts.go. The checks are in checks_*.go, by subject. Those for RabbitMQ
 // rest on three things: a virtual host's routes (vhost*.go), the purpose of each queue (roles*.go), and the difference

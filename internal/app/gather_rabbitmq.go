@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// rabbitMQProbe asks the management API. It takes two snapshots, c.Observe apart, unless statistics are off and a
-// second one would show nothing new.
+// rabbitMQProbe asks the management API. It takes two snapshots, c.Observe apart. It takes just one if c.Observe is 0,
+// if c.Before supplies the earlier one, or if statistics are off, so that a second would show nothing new.
 func (c GatherConfig) rabbitMQProbe() sourceProbe {
 	return sourceProbe{source: doctor.SourceRabbitMQ, name: "RabbitMQ", run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})

@@ -26,7 +26,7 @@ type healthResponse struct {
 }
 
 // health reports live as long as polls keep starting, and ready while every source answers them. A broker that is down
-// only affects readiness, because a restart would not help.
+// does not affect liveness, because a restart would not help. [Site.health] replaces the readiness with its own.
 func (m *BrokerMonitor) health(now time.Time) healthResponse {
 	last := m.lastResult()
 	longestCycle := m.cfg.Every + m.cfg.Timeout                           // from the end of one poll to that of the next

@@ -44,7 +44,8 @@ type drainGuard struct {
 	logger *slog.Logger
 
 	// stopped maps the name of each queue that has shown a live message to the error. Such a queue is not tried again,
-	// even after a reload, because each try would count towards that message's delivery limit.
+	// even after a reload, because each try would count towards that message's delivery limit. Listing it under
+	// unchecked_dead_letters lifts that.
 	stopped *sync.Map
 
 	mu        sync.Mutex

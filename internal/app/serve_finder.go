@@ -191,7 +191,7 @@ func nameSet(all []queues.FailureQueue) map[string]bool {
 
 // allDeadLetterSources returns found.deadLetterSources with two additions. It guesses a source from the name of each
 // dead-letter queue that serve takes, such as orders from orders.dlq. If the list is incomplete, it also keeps the
-// sources of the last scan. A wrong guess does no harm, because serve stops watching a queue that does not exist.
+// sources of the last scan. A guessed source that does not exist counts as deleted, and so raises no alarm.
 func (f *queueFinder) allDeadLetterSources(found *foundQueues) []string {
 	all := found.deadLetterSources
 	for _, name := range slices.Concat(f.named, found.matchedNames()) {

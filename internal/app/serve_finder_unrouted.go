@@ -9,8 +9,8 @@ import (
 )
 
 // On RabbitMQ, a retry waits in a delay queue and then returns to its work queue by a binding. If it finds no way back,
-// it lands in the queue NAMESPACE.unrouted, and its work queue looks empty and healthy. So each scan reads that queue,
-// to warn in the state of the work queues concerned.
+// it lands in the queue NAMESPACE.unrouted, and its work queue looks empty and healthy. So scans read that queue, to
+// warn in the state of the work queues concerned.
 
 // unroutedLifetime is how long serve reuses a read of an unrouted queue while its count stays the same. Reads should be
 // rare, because each hides the messages from commands for a moment.

@@ -11,8 +11,7 @@ import (
 )
 
 // While a service seems to be at fault, as after a bad deploy, Holdfast's consumers keep its failing messages in a hold
-// queue, and try them again later. The work queue then looks empty, so each poll of a [queueWatch] counts the hold
-// queue too.
+// queue, and try them again later. The work queue then looks empty, so a [queueWatch] counts the hold queue too.
 
 // askAboutHoldQueue counts the held messages of q. Where a count costs money, the hold queue is skipped for some polls,
 // and q gets the last count. allNames are the queues that RabbitMQ lists.

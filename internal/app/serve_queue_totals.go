@@ -17,9 +17,9 @@ import (
 // consumer that has hung since.
 const maxTotalsAge = 90 * time.Second
 
-// brokerView is the doctor's last poll of a broker, indexed for the watch. On RabbitMQ, that poll has the counters of
-// all queues, so the watch needs no further requests for them. On other brokers the maps are empty. All are keyed by
-// the queue's name.
+// brokerView is the doctor's last poll of a broker, indexed for the watch. On RabbitMQ, that poll lists the queues with
+// their counters, which saves the watch most of its requests. On other brokers the maps are empty. All are keyed by the
+// queue's name.
 type brokerView struct {
 	console.Look
 	listed map[string]*management.Queue
@@ -49,8 +49,8 @@ func newBrokerView(look console.Look) *brokerView {
 			workQueueTotals.DelayedOrHeld += q.Messages
 			workQueueTotals.Overdue += q.DeadLetter // they have expired, but have not reached the work queue
 			// Copies counts failures, and each publish to a delay queue is one. That is not so for a hold queue, whose
-			// messages are published again up to three times a minute. There, only the growth of DelayedOrHeld shows new
-			// failures.
+			// messages are published again about three times a minute. There, only the growth of DelayedOrHeld shows
+			// new failures.
 			if look.Facts.RoleOf(q) == doctor.RoleRung {
 				workQueueTotals.Copies += q.Totals.Published
 			}

@@ -90,9 +90,9 @@ func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, mis
 	return slices.Compact(queues), mistakes
 }
 
-// isHoldQueue reports whether queue is a hold queue, whose messages will return to their work queue by themselves. Each
-// driver adds its own ending to the work queue's name, so this tries each prefix of queue as that name. SQS keeps
-// ".fifo" at the very end.
+// isHoldQueue reports whether queue is a hold queue, whose messages will return to their work queue by themselves. Most
+// drivers add their own ending to the work queue's name, so this tries each prefix of queue as that name. SQS keeps
+// ".fifo" at the very end. This misses a hold queue whose name also gets a prefix, as on Kafka.
 func isHoldQueue(driver broker.Places, queue string) bool {
 	stem := strings.TrimSuffix(queue, ".fifo")
 	fifoSuffix := queue[len(stem):] // may be empty

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// checkTeams says, for `serve --check`, which team owns each work queue. A team that owns none only gets a warning,
-// because its queues may be created later.
+// checkTeams says, for `serve --check`, which team owns each work queue that the configuration names, or whose failures
+// serve will take. A team that owns none only gets a warning, because its queues may be created later.
 func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) error {
 	if c.Policy == nil || len(c.Policy.Teams) == 0 {
 		return nil

@@ -84,8 +84,8 @@ func (s *Server) checkStarted() error {
 	return nil
 }
 
-// checkLoaded refuses a folder with a stream or a consumer that the server has started without. The server only logs
-// that, and creating the stream again would overwrite its messages.
+// checkLoaded refuses a folder if the server has started without a consumer, or without a stream that has messages. The
+// server only logs that, and creating the stream again would overwrite its messages.
 func (s *Server) checkLoaded(streams []storedStream) error {
 	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true}) // its loaded streams
 	if err != nil {

@@ -40,8 +40,8 @@ type storedStream struct {
 
 func (s *storedStream) path(name string) string { return filepath.Join(s.dir, name) }
 
-// listStreams returns the streams in the broker's folder dir. It fails if it finds anything for which the server would
-// delete or skip a stream, such as a file that this user cannot write.
+// listStreams returns the streams in the broker's folder dir. It fails for some of the faults for which the server
+// would delete or skip a stream, such as a file that this user cannot write.
 func listStreams(dir string) ([]storedStream, error) {
 	streams, err := readStreams(streamsDir(dir))
 	if _, failed := errors.AsType[*fs.PathError](err); failed {

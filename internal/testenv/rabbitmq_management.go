@@ -87,7 +87,7 @@ var errNotFound = errors.New("it is not there")
 // can go on.
 //
 // Deleting a virtual host with a thousand queues takes minutes, so a request can time out. The broker continues all the
-// same, and remove asks again until the path is gone.
+// same, and remove asks again until the path is gone, for up to serviceTimeout.
 func (r RabbitMQ) remove(t testing.TB, path string) {
 	t.Helper()
 	deadline := time.Now().Add(serviceTimeout)

@@ -10,8 +10,8 @@ import (
 // This file hides the values in a JSON body, and keeps all its other bytes. redact.go has the rules that decide which.
 
 // Body returns a body without its hidden values, and the rules or other reasons that have hidden them. All other bytes
-// stay as they are. Unlike [Rules.Message], it does not decode the body. So it hides all of a body that is not JSON and
-// may have a hidden field.
+// stay as they are, except that a byte order mark may be dropped. Unlike [Rules.Message], it does not decode the body.
+// So it hides all of a body that is not JSON and may have a hidden field.
 func (r Rules) Body(body []byte) (shown []byte, hidden []string) {
 	shown, hidden, _ = r.redactBody(body)
 	return shown, hidden

@@ -71,9 +71,9 @@ func (m *Masker) findKnown(text string, words []word) []span {
 	return spans
 }
 
-// isHiddenWord reports whether the word w of text must be masked by itself. A common word or a single character is
-// masked only in quotes or behind a hidden name. Masking it everywhere would ruin the text, and the gaps would give it
-// away.
+// isHiddenWord reports whether the word w of text must be masked by itself. For a common word or a single character,
+// that is true only in quotes or behind a hidden name. Masking it everywhere would ruin the text, and the gaps would
+// give it away.
 func (m *Masker) isHiddenWord(text string, w word) bool {
 	distinctive, known := m.words[w.key()]
 	if !known {

@@ -66,7 +66,7 @@ func lowerBytes(text string) string {
 
 func splitWords(text string) []word { return slices.Collect(eachWord(text)) }
 
-// eachWord yields the words of text. It skips the word within [Mask], so that masking a text twice changes nothing.
+// eachWord yields the words of text. It skips the word within [Mask], so that a text can be masked twice.
 func eachWord(text string) iter.Seq[word] {
 	return func(yield func(word) bool) {
 		for start, end := range wordSpansOfAtLeast(text, 1) {

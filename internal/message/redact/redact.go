@@ -104,7 +104,7 @@ func (r Rules) isHiddenHeader(name string) bool {
 }
 
 // hasNestedHeader reports whether a header's value is a table or a list that has, at any depth, an entry with the name
-// of a hidden header. It uses reflection because each broker's client has its own types for tables.
+// of a hidden header. It uses reflection because a client may have its own type for tables, such as amqp.Table.
 func (r Rules) hasNestedHeader(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case kind == reflect.Interface:

@@ -18,7 +18,7 @@ const HiddenError = "the error of a secret message is not shown"
 // Mark replaces the errors in the failure headers of a secret message with [HiddenError].
 //
 // fingerprint is a hash of the last error, or "" if the handler has not run. It stays in the text, so that the next
-// consumer can tell whether its error is the same one. That reveals nothing new, because the logs have it too.
+// consumer can tell whether its error is the same one. The consumer's logs have that hash too.
 func Mark(c *broker.Capture, fingerprint string) {
 	if fingerprint == "" && IsMarked(c) {
 		return // keep the earlier fingerprint

@@ -57,8 +57,8 @@ func Parse(patterns []string) (Rule, error) {
 var errTopicList = errors.New("looks like a list or a pattern of Kafka's topics: write queue:*/GROUP for all that the group reads, " +
 	"or queue:TOPIC/GROUP for each secret topic. Give other queues each in a pattern of its own")
 
-// compile turns a pattern into a regular expression. It refuses the special characters of RabbitMQ's bindings, NATS
-// subjects and regular expressions, because a pattern with those would silently match nothing.
+// compile turns a pattern into a regular expression. It refuses the syntax of other kinds of pattern, such as
+// RabbitMQ's #, NATS's > and the ^ of a regular expression, because a pattern with those would silently match nothing.
 func compile(glob string) (*regexp.Regexp, error) {
 	switch {
 	case glob == "":

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// runFaults causes one fault after another, in rounds. Each round has every possible fault once, in random order. A
-// signal lets the current fault finish, because messages could not be handled or parked while a fault remains in place.
+// runFaults causes one fault after another, in rounds. Each round has every possible fault once, in random order. After
+// a signal, the current fault gets signalGrace to finish, because messages could not be handled or parked while a fault
+// remains in place.
 func (r *run) runFaults(ctx, signalCtx context.Context) error {
 	for _, f := range faults {
 		if why := r.skipReason(f); why != "" {

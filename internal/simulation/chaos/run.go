@@ -83,7 +83,7 @@ func Run(signalCtx context.Context, cfg Config) (*Report, error) {
 	ctx, fail := context.WithCancelCause(context.WithoutCancel(signalCtx))
 	defer fail(nil)
 	r.fail = fail
-	// During the setup there is nothing to count yet, so a signal aborts the run at once.
+	// During the setup there is nothing to count yet, so a signal aborts the run. createQueues still finishes first.
 	stopAbortingOnSignal := context.AfterFunc(signalCtx, func() { fail(errSignal) })
 	if err := r.setUp(ctx); err != nil {
 		return nil, errors.Join(err, r.cleanUp())

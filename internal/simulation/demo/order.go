@@ -28,7 +28,7 @@ const firstWithBug = 7
 func idOf(n int) string { return fmt.Sprintf("order-%03d", n) }
 
 // bodyOf returns the payload of the n-th order. It depends on n alone, so a restarted shop sends the same orders. The
-// failures repeat every 20 orders, and the amounts are arbitrary.
+// failures repeat every 40 orders, and the amounts are arbitrary.
 func bodyOf(n int) []byte {
 	o := order{ID: idOf(n), Amount: 5 + float64(n*37%200) + 0.9, Currency: "EUR", Warehouse: "south"}
 	switch n % 20 {

@@ -82,8 +82,8 @@ func (d *Demo) awaitZero(ctx context.Context, underway func(context.Context) (in
 }
 
 // KeepRunning lets a person try commands after [Demo.Run]. The service now also accepts amounts as text, so a replay of
-// those malformed orders succeeds. KeepRunning passes each further event to printLine, and returns when ctx, the
-// consumer or the store's server ends.
+// those malformed orders succeeds. KeepRunning passes further events, such as a retry, to printLine, and returns when
+// ctx, the consumer or the store's server ends.
 func (d *Demo) KeepRunning(ctx context.Context, printLine func(line string)) error {
 	d.service.lenientDecoder.Store(true)
 	d.events.printAll(printLine)

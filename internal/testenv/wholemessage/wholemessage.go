@@ -1,6 +1,6 @@
 // Package wholemessage checks that nothing is lost when Holdfast copies a message, as for a retry or a replay. [New]
-// makes a message with every field set, and [Check] compares a copy with it. The fields are found by reflection, so a
-// new field of [broker.Message] fails the tests of any code that forgets to copy it.
+// sets each field that a copy must keep, and [Check] compares a copy with that message. The fields are found by
+// reflection, so a test that uses them fails if its code forgets to copy a new field of [broker.Message].
 package wholemessage
 
 import (

@@ -56,10 +56,10 @@ func discard(ctx context.Context, r *cmdutil.Runtime, f *discardFlags, operands 
 		return f.planRequest(nil).runOnStore(ctx, inStore)
 	}
 
-	// Resolve the names.
+	// Set up the selection, and resolve the names.
 	f.selector.MatchExactly()
 	defer f.selector.FailForUnmatchedIDs(&err)
-	// The preview warns of the messages that match only loosely, and so stay. An error may end the command before that.
+	// The preview warns of the messages that match only loosely, and so stay. This is for an error before the preview.
 	defer func() { f.selector.TakeInexactNotices().Print(r) }()
 	session, err := queuesession.Open(ctx, r, &f.where, queuesession.Options{})
 	if err != nil {

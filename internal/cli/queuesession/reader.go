@@ -19,8 +19,8 @@ import (
 // Reader prepares the scan of a failure queue. It counts the messages, warns of side effects, and asks for consent
 // where consent.go says so. It prints those warnings itself, because they must come before its question.
 //
-// The parameter from of its methods says where to count: on the driver for a move, or on [Broker] to include the
-// failure store. A named queue is one that the user has asked for, and a discovered one was found by a search.
+// Its methods take the broker to count on: the driver for a move, or [Broker] to include the failure store.
+// A named queue is one that the user has asked for, and a discovered one was found by a search.
 type Reader struct {
 	// AllowsSideEffects begins as --allow-side-effects. A yes to a question sets it, so that the user is asked once.
 	AllowsSideEffects bool
@@ -212,6 +212,8 @@ func (r *Reader) mayAskAboutDiscovered() bool {
 	return r.AsksAboutDiscovered && !isSettled && CanAsk(r.runtime)
 }
 
+// consentForDiscovered tells a yes to the question in admitDiscovered, which covers only counted deliveries, from the
+// flag --allow-side-effects, which covers every side effect.
 func (r *Reader) consentForDiscovered() consent {
 	switch {
 	case !r.AllowsSideEffects:

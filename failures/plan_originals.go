@@ -28,8 +28,8 @@ type originalFinder struct {
 	plans map[int64]*planRecord // a cache, by id; nil for a plan that is gone
 
 	// Some consumers drop the headers of a replay, so their failed copies are "unmarked": they have no replay id.
-	// unmarked maps the number of a failed copy to the plan and the message from which the copy was made. It covers all
-	// plans that edit, and the copies up to the number unmarkedUpTo.
+	// unmarked maps the number of a failed copy to the plan and the message from which the copy was made. It covers the
+	// plans whose record has an edit, and the copies up to the number unmarkedUpTo.
 	unmarked     map[int64]replayID
 	unmarkedUpTo int64
 }

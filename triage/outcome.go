@@ -41,7 +41,7 @@ type Outcome struct {
 	// were parked in several parts.
 	MoreParts int `json:"more_parts,omitempty"`
 
-	// Incomplete tells people why the queue may have messages that Total lacks: the driver has said so
+	// Incomplete tells people why the queue may have messages that Total lacks. For example, the driver has said so
 	// ([broker.Sifted]), or the scan has seen fewer messages than an approximate count had.
 	Incomplete string `json:"incomplete,omitempty"`
 }

@@ -87,8 +87,8 @@ func (e *Entry) hasGrownFrom(toldCount int64) bool {
 	return countIsOfFailedMessages && e.Count >= max(minGrownCount, growthFactor*atSteadyRate)
 }
 
-// eventID is the id of the notification for Event. The events of a new or returning group and of a plan are unique.
-// Others can occur again in a later incident, and so get its time too.
+// eventID is the id of the notification for Event. For a new or returning group and for a plan, that is Event itself.
+// Other events get the time of their incident too, because they can occur again in a later one.
 func (e *Entry) eventID() string {
 	if e.Kind == New || e.Kind == Back || e.Plan != 0 {
 		return e.Event

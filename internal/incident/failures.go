@@ -30,7 +30,7 @@ const (
 	maxSamples = 10
 
 	// Errors are read again after minNewForRead more failures, and not before minTimeBetweenReads has passed, because a
-	// read hides the messages from others for a moment.
+	// read hides the messages from others for a moment. Failures that still lack their alarm are read at once.
 	minNewForRead       = 5
 	minTimeBetweenReads = 2 * time.Minute
 

@@ -97,9 +97,9 @@ func (h *Hiding) maskAndNote(m *broker.Stored, view *masked.Message) *broker.Sto
 // Stored returns m without its hidden values, or m itself if it has none.
 func (h *Hiding) Stored(m *broker.Stored) *broker.Stored { return h.maskAndNote(m, h.view(m)) }
 
-// ForJSON returns m for the JSON of a whole message. Scripts import that JSON, so it ignores the store's policy and
-// credentials. It masks the values that HOLDFAST_CONFIG hides, and all of a message that this file or the message's own
-// header declares secret.
+// ForJSON returns m for the JSON of a whole message. Scripts import that JSON, so it keeps credentials, and the values
+// that only the store's policy hides. It masks the values that HOLDFAST_CONFIG hides, and all of a message that this
+// file, the store or the message's own header declares secret. A mistake in that file masks every message.
 func (h *Hiding) ForJSON(m *broker.Stored) *broker.Stored {
 	return h.maskAndNote(m, h.viewForJSON(m))
 }

@@ -107,7 +107,7 @@ type resultLine struct {
 	Verb     string      `json:"verb"`
 	From     string      `json:"from,omitempty"` // where they wait; empty for several queues
 	DryRun   bool        `json:"dry_run,omitempty"`
-	Refusal  queues.Code `json:"refusal,omitempty"` // in a dry run, why the whole replay would be refused
+	Refusal  queues.Code `json:"refusal,omitempty"` // in a dry run, why nothing would be replayed from this queue
 	ReplayID string      `json:"replay_id,omitempty"`
 	triage.Outcome
 	Kept  int    `json:"kept"`

@@ -47,6 +47,7 @@ var driverInventory = inventory{
 		"broker/kafka/hold.go delivery.endHold":                                  "kafka-hold-ends-without-copy",
 		"broker/kafka/producer.go producer.sendTogether":                         "kafka-unknown-is-stored",
 		"broker/kafka/producer.go producer.sendAlone":                            "kafka-too-large-is-stored",
+		"broker/kafka/producer.go producer.beginSend":                            "kafka-interrupted-is-stored",
 		"broker/kafka/producer.go producer.sendAndWait":                          "kafka-unknown-is-stored",
 		"broker/kafka/scan.go scanRun.remove":                                    "kafka-replay-removes-uncopied",
 		"broker/kafka/scan_removals.go removalStore.remove":                      "kafka-replay-removes-uncopied",

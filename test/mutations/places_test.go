@@ -28,7 +28,7 @@ var (
 		`\b(ackOriginal|ackSubject|changeState|deleteBatch|deleteRequest|dropParts|markRemoved|removeAndLog|removeConsumer)$`)
 	// The drivers also have calls that settle, and calls whose result says that a publication is confirmed.
 	driverCall = regexp.MustCompile(`\b(acks|[pP]artition|from)\.settle$|\.(Acked|Produce|ProduceSync|PublishWithDeferredConfirm|SendMessageBatch)$|` +
-		`\b(publishResult|beginSend|sendBatch|sendFirstAccepted|publishAll|holdTombstone|getAutoAck)$`)
+		`\b(publishResult|beginSend|sendBatch|sendFirstAccepted|publishAll|holdTombstone|getAutoAck)$|^awaitOutcome$`)
 	// These give a message back, which can spend its last delivery.
 	returningCall = regexp.MustCompile(`\.(Nak\w*|Recover|Release|Extend|ChangeMessageVisibility\w*|[mM]odifyAckDeadline|` +
 		`changeVisibility|changeInvisibleTime|nack|requeue|requeueAll|requeueAndClose|giveBack)$`)

@@ -18,7 +18,7 @@ const (
 )
 
 // Code names a kind of risk. People type these words, and Holdfast's database of failed messages keeps them. The texts
-// in risk_text.go say what each one means.
+// in risk_text.go say what each one means. "A replay's path" in docs/dev/design.md lists the steps for a new one.
 type Code string
 
 // The risks of a whole move.
@@ -65,7 +65,9 @@ func Acceptable() []Code {
 	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
 
-// AcceptableOfMessage lists the [Acceptable] risks that refuse single messages, while the rest of the move goes on.
+// AcceptableOfMessage lists the [Acceptable] risks that refuse single messages, while the rest of the move goes on. The
+// console's form shows a box for each, but only for dead letters. If a message that Holdfast has parked can have the
+// risk too, also add it to draftPage.MessageRisks there.
 func AcceptableOfMessage() []Code {
 	return []Code{Overflow, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }

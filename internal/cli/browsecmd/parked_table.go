@@ -12,7 +12,7 @@ import (
 )
 
 // messageColumns is the table of holdfast parked --messages. To add a column, add a line here. A column whose cells are
-// all empty is left out.
+// all empty is left out. --output csv has its own columns, in csv.go.
 var messageColumns = []messageColumn{
 	{header: "ID", cell: messageRow.idCell},
 	{header: "MESSAGE ID", canShrink: true, cell: func(m messageRow) string { return unlessEqual(m.MessageID, m.id) }},

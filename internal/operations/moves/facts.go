@@ -12,7 +12,8 @@ import (
 )
 
 // FactsOf returns those facts for [queues.Check] that m itself shows. a is the action that would be applied to m, such
-// as a copy to a queue. It asks no broker.
+// as a copy to a queue. It asks no broker. m is usually the message as it has failed, even if the copy is edited. So a
+// fact about the body must also be handled in [Checker.Measure] and [Checker.Edit].
 func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.Message {
 	facts := queues.Message{
 		Secret:         IsSecret(secrets, m),

@@ -88,8 +88,8 @@ func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o
 	return outcome, removed, errors.Join(err, removeErr)
 }
 
-// Edit is [triage.EditAndReplay], followed by [Checker.RemoveCopies]. compose lets a person edit the message, which may
-// take long. So Edit checks the target again afterwards, and then calls confirm.
+// Edit is [triage.EditAndReplay], followed by [Checker.RemoveCopies]. It judges the message before the edit. compose
+// lets a person edit it, which may take long. So Edit checks the target again afterwards, and then calls confirm.
 func (c *Checker) Edit(
 	ctx context.Context, importer triage.Importer, p triage.Place, ref string, options triage.ReplayOptions,
 	compose func(*broker.Stored) (triage.Edit, error), confirm func() error,

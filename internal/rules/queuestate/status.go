@@ -28,6 +28,8 @@ const (
 	Idle          State = "idle"
 )
 
+// worstFirst orders lists of queues. Which state a queue gets is decided by [stateRules.firstThatApplies], whose order
+// differs. "A queue's state" in docs/dev/design.md lists the steps for a new state.
 var worstFirst = []State{Failing, Stuck, NoConsumer, Paused, FallingBehind, Unknown, Flowing, Idle}
 
 // Rank is lower for a worse state.

@@ -116,7 +116,7 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	config := service.Config
 	config.Store = app.StoreConfig{URL: storeURL}
 	config.PrimaryBroker().Config.Name = "holdfast console" // the name of the connection
-	config.Policy = app.PolicyForCopy(config.Policy)  // no message may expire from the copy while the broker has it
+	config.Policy = app.PolicyForCopy(config.Policy)        // no message may expire from the copy while the broker has it
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {
 		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)

@@ -72,11 +72,16 @@ var (
 
 	// foreignInValue matches one in the value of a field or a comparison.
 	foreignInValue = anyOf(
-		`^([-!¬−–—>=≠≤≥(\[~^']|<[^>]*$)`, // a leading operator or quote: queue:!a, release:>1.4, tenant='a'
-		`^[\w.*{-]+[,|]\S`, // a list: queue:a,b
-		`(^|\.)#($|\.)`,    // AMQP's wildcard: key:order.#
-		`&&`,               // an AND
-		`^\d+\.\.\d`,       // a range
+		// a leading operator or quote: queue:!a, release:>1.4, tenant='a'
+		`^([-!¬−–—>=≠≤≥(\[~^']|<[^>]*$)`,
+		// a list: queue:a,b
+		`^[\w.*{-]+[,|]\S`,
+		// AMQP's wildcard: key:order.#
+		`(^|\.)#($|\.)`,
+		// an AND
+		`&&`,
+		// a range
+		`^\d+\.\.\d`,
 	)
 
 	// mistypedField matches a word that looks like a field, such as Queue:a.

@@ -59,10 +59,11 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 // forMirror returns the policy without its retention of waiting messages, because a mirror must not forget what the
 // broker still has.
 func (p Policy) forMirror() *Policy {
-	p.KeepWaiting = 0
+	var forEver time.Duration
+	p.KeepWaiting = forEver
 	p.Teams = slices.Clone(p.Teams)
 	for i := range p.Teams {
-		p.Teams[i].KeepWaiting = 0
+		p.Teams[i].KeepWaiting = forEver
 	}
 	return &p
 }

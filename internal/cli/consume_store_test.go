@@ -59,9 +59,13 @@ func TestConsume_with_a_store_publishes_the_outbox_before_it_stops(t *testing.T)
 func TestConsume_with_a_store_prunes_up_to_the_oldest_parked_message(t *testing.T) {
 	o := newStoreFixture(t)
 	nextDay := o.withOldInbox()
-	o.runLine(pruneBilling, cmdutil.ExitOK, "second day")
-	nextDay()
 	sidecar := strings.Fields(o.sidecarWithStore("{prune: billing}"))
+	// Pruning also respects what it saw the day before, so the sidecar itself must look on both days.
+	testenv.Eventually(t, time.Minute, "the sidecar records its first day", func() bool {
+		o.want(o.run(sidecar...), cmdutil.ExitOK)
+		return o.countInTables("SELECT count(*) FROM holdfast_marks") > 0
+	})
+	nextDay()
 	testenv.Eventually(t, time.Minute, "the sidecar prunes", func() bool {
 		o.want(o.run(sidecar...), cmdutil.ExitOK)
 		return o.countInTables(billingRecords) < 3

@@ -52,6 +52,7 @@ func TestListRabbitMQ_ignores_stale_unacked_counts(t *testing.T) {
 // The queue's numbers are from the middle of a look that has ended since.
 func TestListRabbitMQ_finds_dead_letters_that_were_just_given_back(t *testing.T) {
 	facts := &doctor.Facts{RabbitMQ: &management.Snapshot{Queues: []management.Queue{{}}}}
+	facts.RabbitMQ.Nodes = []management.Node{{}} // so the user sees all channels, and none of them has a message
 	q := &facts.RabbitMQ.Queues[0]
 	q.Name = "orders.dlq"
 	q.Consumers = 1

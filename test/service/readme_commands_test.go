@@ -19,7 +19,10 @@ import (
 func TestTheCommandsOfTheREADMEWorkBesideAnotherClient(t *testing.T) {
 	t.Parallel()
 	f, channel := asReader(t)
-	lines := strings.Split(f.readmeBlocks("Start with what you have")[0], "\n")
+	lines := map[string]string{} // by the name of their command
+	for line := range strings.Lines(f.readmeBlocks("Start with what you have")[0]) {
+		lines[strings.Fields(line)[1]] = strings.TrimSpace(line)
+	}
 	for name, arguments := range map[string]amqp.Table{
 		"mails": nil, "orders.dlq": nil, "orders": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders.dlq"},
 	} {
@@ -36,9 +39,10 @@ func TestTheCommandsOfTheREADMEWorkBesideAnotherClient(t *testing.T) {
 		f.awaitDepth("orders.dlq", id)
 	}
 	reject(1)
-	f.wantText(f.shell(lines[0]), "orders.dlq", "rejected")
+	f.wantText(f.shell(lines["queue"]), "orders: 1 failed")
+	f.wantText(f.shell(lines["parked"]), "orders.dlq", "rejected")
 
-	console := f.startWithPages(lines[1])
+	console := f.startWithPages(lines["console"])
 	f.awaitPage(console, "rejected")
 
 	var mu sync.Mutex
@@ -50,7 +54,7 @@ func TestTheCommandsOfTheREADMEWorkBesideAnotherClient(t *testing.T) {
 	}))
 	t.Cleanup(webhook.Close)
 	f.env = append(f.env, "WEBHOOK="+webhook.URL, "HOLDFAST_LISTEN="+testenv.FreeAddress(t))
-	f.awaitPage(f.startWithPages(lines[2]), "orders: 1 message failed")
+	f.awaitPage(f.startWithPages(lines["serve"]), "orders: 1 message failed")
 	reject(2)
 	f.must(channel.Publish("", "mails", false, false, amqp.Publishing{}))
 	for _, queue := range []string{"orders.dlq", "mails"} {

@@ -182,7 +182,12 @@ func (s *blockedSite) block() {
 	pace := time.Tick(time.Second)
 	s.eventually("parked advises park", func() bool {
 		<-pace
-		return strings.Contains(s.holdfast("parked", s.queue, "--no-store"), "holdfast park ")
+		said := s.holdfast("parked", s.queue, "--no-store")
+		advises := strings.Contains(said, "holdfast park ")
+		if !advises {
+			s.Log(said)
+		}
+		return advises
 	})
 	if s.entry == "console" {
 		s.web = s.console()

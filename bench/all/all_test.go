@@ -13,44 +13,76 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
+func mustRender(t *testing.T, root fs.FS) map[string][]byte {
+	t.Helper()
+	pages, err := renderPages(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pages
+}
+
 func TestThePageShowsTheCommittedRows(t *testing.T) {
 	root := os.DirFS("../..")
-	want, err := renderPage(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := fs.ReadFile(root, pageFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := bytes.Count(want, []byte("?](#")); n != len(questions) {
+	pages := mustRender(t, root)
+	if n := bytes.Count(pages[benchmarkPage], []byte("?](#")); n != len(questions) {
 		t.Errorf("%d of %d questions have a row", n, len(questions))
 	}
-	if !bytes.Equal(got, want) {
-		t.Errorf("%s does not match %s: run make bench PARTS=none", pageFile, resultsDir)
+	for path, want := range pages {
+		got, err := fs.ReadFile(root, path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(got, want) {
+			t.Errorf("%s does not match %s: run make bench PARTS=none", path, resultsDir)
+		}
+	}
+}
+
+func TestEachFigureHasOnePlace(t *testing.T) {
+	pages := mustRender(t, fstest.MapFS{resultsDir + "/packages.json": {Data: []byte(`{"rows":[
+		{"name":"Python: holdfast-mq / FastStream", "ratio":1.11},
+		{"name":"publishing: holdfast-mq / aio-pika", "ratio":1.02},
+		{"name":"one middleware: with / without", "ratio":1.33, "at_most":1},
+		{"name":"Python: A/A", "ratio":1.04},
+		{"name":"Node: A/A", "ratio":0.95}]}`)}})
+	for text, wantOn := range map[string]string{
+		"| 1.11 |":                   benchmarkPage,
+		"| 1.02 |":                   benchmarkPage,
+		"| 1.33 |":                   resultsPage,
+		"ratios of 0.95 to 1.04":     benchmarkPage,
+		"targets there, it misses 1": benchmarkPage,
+		"A/A":                        "neither",
+	} {
+		for path, content := range pages {
+			want := 0
+			if path == wantOn {
+				want = 1
+			}
+			if got := bytes.Count(content, []byte(text)); got != want {
+				t.Errorf("%s has %q %d times, want %d", path, text, got, want)
+			}
+		}
 	}
 }
 
 func TestThePageWarnsOfABusyMachine(t *testing.T) {
 	for cores, warns := range map[string]bool{"0.1": false, "1.5": true} {
-		got, err := renderPage(fstest.MapFS{parts[0].file(): {Data: []byte(`{"load":{"before":` + cores + `},"rows":[{"name":"x"}]}`)}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(string(got), "The machine was busy") != warns {
-			t.Errorf("%s cores were busy, and the page says:\n%s", cores, got)
+		result := `{"load":{"before":` + cores + `},"rows":[{"name":"with a peer","ratio":1},{"name":"without"}]}`
+		for path, got := range mustRender(t, fstest.MapFS{parts[0].file(): {Data: []byte(result)}}) {
+			if strings.Contains(string(got), "The machine was busy") != warns {
+				t.Errorf("%s cores were busy, and %s says:\n%s", cores, path, got)
+			}
 		}
 	}
 }
 
 func TestEachLossAndEachMissHasAReason(t *testing.T) {
-	page, err := renderPage(os.DirFS("../.."))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(page)) {
-		if strings.Contains(line, missingReason) {
-			t.Error(line)
+	for path, content := range mustRender(t, os.DirFS("../..")) {
+		for line := range strings.Lines(string(content)) {
+			if strings.Contains(line, missingReason) {
+				t.Errorf("%s: %s", path, line)
+			}
 		}
 	}
 }
@@ -69,7 +101,7 @@ func TestWhichRowsNeedAReason(t *testing.T) {
 		{Name: "noise: A/A", Unit: "msg/s", Ratio: 0.8}:                                       false,
 		{Name: "no peer", Unit: "msg/s", Ours: 5}:                                             false,
 	} {
-		got := part{easier: "none$"}.withReason(row)
+		got := part{withoutPeer: "none$"}.withReason(row)
 		if (got.Reason == missingReason) != needs {
 			t.Errorf("%s has the reason %q", row.Name, got.Reason)
 		}
@@ -77,8 +109,7 @@ func TestWhichRowsNeedAReason(t *testing.T) {
 }
 
 func TestThePageHidesNoMissAndNoRealPeer(t *testing.T) {
-	var got []string
-	for _, r := range (part{easier: " [a-c]$", series: []string{"list"}, details: "old"}).shownRows([]figure.Row{
+	placed := part{withoutPeer: " [a-c]$", series: []string{"list"}, details: "old"}.placeRows([]figure.Row{
 		{Name: "list a", Ratio: 1, AtMost: 3},
 		{Name: "list b", Ratio: 4, AtMost: 3},
 		{Name: "list c", Ratio: 2, AtMost: 3},
@@ -86,12 +117,21 @@ func TestThePageHidesNoMissAndNoRealPeer(t *testing.T) {
 		{Name: "old a", Ratio: 1, AtLeast: 2},
 		{Name: "old b", Ratio: 2, AtLeast: 2},
 		{Name: "old / a loop", Ratio: 1},
-	}) {
-		got = append(got, r.Name)
+	})
+	if got := namesOf(placed.WithPeer); got != "list / a loop; old / a loop" {
+		t.Errorf("the benchmark page has %q", got)
 	}
-	if strings.Join(got, "; ") != "list b; list / a loop; old a; old / a loop; list c (the worst of 2)" {
-		t.Errorf("the page has %q", got)
+	if got := namesOf(placed.WithoutPeer); got != "list b; old a; list c (the worst of 2)" {
+		t.Errorf("the page beside the results has %q", got)
 	}
+}
+
+func namesOf(rows []figure.Row) string {
+	var names []string
+	for _, r := range rows {
+		names = append(names, r.Name)
+	}
+	return strings.Join(names, "; ")
 }
 
 // A rebase after a measurement gives the measured commit another name.
@@ -101,7 +141,7 @@ func TestEachMeasuredCommitIsInTheHistory(t *testing.T) {
 		testenv.Skip(t, "git", "the tree is no clone with a whole history")
 	}
 	for _, p := range parts {
-		s, err := readSection(os.DirFS("../.."), p)
+		s, err := readRecord(os.DirFS("../.."), p)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +166,7 @@ func TestBusyCores(t *testing.T) {
 }
 
 func TestFiguresNeedACommittedTree(t *testing.T) {
-	for file, refused := range map[string]bool{pageFile: false, parts[0].file(): false, "bench/new.go": true} {
+	for file, refused := range map[string]bool{benchmarkPage: false, resultsPage: false, parts[0].file(): false, "bench/new.go": true} {
 		t.Chdir(t.TempDir())
 		for _, args := range []string{"init", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit --allow-empty -m first"} {
 			if _, err := output("git", strings.Fields(args)...); err != nil {

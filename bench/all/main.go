@@ -1,4 +1,5 @@
-// Command all runs the benchmarks, keeps the rows of each part in bench/results, and writes docs/dev/benchmarks.md from them.
+// Command all runs the benchmarks, keeps the rows of each part in bench/results, and writes two pages from them:
+// docs/dev/benchmarks.md and bench/results/README.md.
 // Run it in the root of the repository, as `make bench` does. Arguments after -- are added to each command of the parts.
 package main
 
@@ -18,7 +19,7 @@ import (
 )
 
 func main() {
-	names := flag.String("parts", "", "the `parts` to measure, with commas; all if empty; none only writes the page")
+	names := flag.String("parts", "", "the `parts` to measure, with commas; all if empty; none only writes the pages")
 	busy := flag.Bool("busy", false, "measure even if the machine is busy; the page will say so")
 	flag.Parse()
 	if err := run(*names, *busy, flag.Args()); err != nil {
@@ -33,7 +34,7 @@ func run(names string, busy bool, extra []string) error {
 		return err
 	}
 	if len(chosen) == 0 {
-		return writePage()
+		return writePages()
 	}
 	// Everything that can refuse the run is asked first, not half an hour into it.
 	versions, err := findTools(chosen)
@@ -57,7 +58,7 @@ func run(names string, busy bool, extra []string) error {
 			continue
 		}
 		rows = append(rows, r.Rows...)
-		errs = append(errs, r.save(p), writePage())
+		errs = append(errs, r.save(p), writePages())
 	}
 	return errors.Join(append(errs, figure.Save(rows))...)
 }

@@ -2,10 +2,7 @@ package main
 
 import (
 	"bytes"
-	_ "embed"
-	"encoding/json"
-	"errors"
-	"fmt"
+	"embed"
 	"io/fs"
 	"os"
 	"slices"
@@ -15,98 +12,124 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
+// Two pages show the results. The benchmark page is for people who choose a library, so it has the common questions and the
+// comparisons with other programs. The page beside the results has the rows that compare Holdfast with itself or with a fixed bound.
 const (
-	resultsDir = "bench/results"
-	pageFile   = "docs/dev/benchmarks.md"
+	benchmarkPage = "docs/dev/benchmarks.md"
+	resultsPage   = resultsDir + "/README.md"
 )
 
-//go:embed page.tmpl
-var pageTemplate string
+//go:embed *.tmpl
+var templateFiles embed.FS
 
-// record is the latest measurement of a part.
-type record struct {
-	Date     string       `json:"date"`
-	Commit   string       `json:"commit"`
-	Machine  string       `json:"machine"`
-	Versions []string     `json:"versions"`
-	Minutes  float64      `json:"minutes,omitempty"`
-	Load     *machineLoad `json:"load,omitempty"`
-	Commands []string     `json:"commands,omitempty"`
-	Rows     []figure.Row `json:"rows"`
-}
-
-func (p part) file() string { return resultsDir + "/" + p.Name + ".json" }
-
-func (r record) save(p part) error {
-	content, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(p.file(), append(content, '\n'), 0o644)
-}
+var templates = template.Must(template.New("").
+	Funcs(template.FuncMap{"table": figure.Table, "join": strings.Join}).
+	ParseFS(templateFiles, "*.tmpl"))
 
 // section is a part with its record, which is empty if the part was never measured.
 type section struct {
 	part
 	record
+	placedRows
 }
 
-func readSection(root fs.FS, p part) (section, error) {
-	s := section{part: p}
-	content, err := fs.ReadFile(root, p.file())
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, nil
+// IsOnBenchmarkPage reports whether the benchmark page has figures of this part, and so describes it.
+func (s section) IsOnBenchmarkPage() bool { return len(s.Answers) > 0 || len(s.WithPeer) > 0 }
+
+// isOnResultsPage includes a part that was never measured, so that the page can say so.
+func (s section) isOnResultsPage() bool { return len(s.WithoutPeer) > 0 || len(s.Rows) == 0 }
+
+// page is what a template shows.
+type page struct {
+	Answers  []figure.Row
+	Sections []section
+
+	// MissesElsewhere counts the missed targets on the results page. The benchmark page gives that number, so that it hides no miss.
+	MissesElsewhere int
+}
+
+// Runs returns the names of the page's parts, by machine and then by commit.
+func (p page) Runs() map[string]map[string][]string {
+	runs := map[string]map[string][]string{}
+	for _, s := range p.Sections {
+		if s.Machine == "" {
+			continue
+		}
+		if runs[s.Machine] == nil {
+			runs[s.Machine] = map[string][]string{}
+		}
+		byCommit := runs[s.Machine]
+		byCommit[s.Commit] = append(byCommit[s.Commit], s.Name)
 	}
-	if err == nil {
-		err = json.Unmarshal(content, &s.record)
+	return runs
+}
+
+// Versions returns each product and version that one of the page's parts has used.
+func (p page) Versions() []string {
+	var versions []string
+	for _, s := range p.Sections {
+		versions = append(versions, s.Versions...)
 	}
+	slices.Sort(versions)
+	return slices.Compact(versions)
+}
+
+// renderPages returns the content of both pages by their path. It depends on nothing but the results under root.
+func renderPages(root fs.FS) (map[string][]byte, error) {
+	sections, err := readSections(root)
 	if err != nil {
-		return s, fmt.Errorf("%s: %w", p.file(), err)
+		return nil, err
 	}
-	s.Rows = p.shownRows(s.Rows)
-	return s, nil
+	benchmarks := page{Answers: answerQuestions(sections)}
+	var results page
+	for _, s := range sections {
+		if s.IsOnBenchmarkPage() {
+			benchmarks.Sections = append(benchmarks.Sections, s)
+		}
+		if s.isOnResultsPage() {
+			results.Sections = append(results.Sections, s)
+		}
+		benchmarks.MissesElsewhere += countMisses(s.WithoutPeer)
+	}
+	var benchmarksText, resultsText bytes.Buffer
+	if err := templates.ExecuteTemplate(&benchmarksText, "benchmarks.tmpl", benchmarks); err != nil {
+		return nil, err
+	}
+	if err := templates.ExecuteTemplate(&resultsText, "results.tmpl", results); err != nil {
+		return nil, err
+	}
+	return map[string][]byte{benchmarkPage: benchmarksText.Bytes(), resultsPage: resultsText.Bytes()}, nil
 }
 
-// runs has the names of the parts, by machine and then by commit.
-type runs map[string]map[string][]string
-
-func (r runs) add(s section) {
-	if r[s.Machine] == nil {
-		r[s.Machine] = map[string][]string{}
-	}
-	byCommit := r[s.Machine]
-	byCommit[s.Commit] = append(byCommit[s.Commit], s.Name)
-}
-
-// renderPage depends on nothing but the results under root.
-func renderPage(root fs.FS) ([]byte, error) {
-	page := struct {
-		Sections []section
-		Runs     runs
-		Versions []string
-	}{Runs: runs{}}
+func readSections(root fs.FS) (sections []section, err error) {
 	for _, p := range parts {
-		s, err := readSection(root, p)
+		r, err := readRecord(root, p)
 		if err != nil {
 			return nil, err
 		}
-		page.Sections = append(page.Sections, s)
-		page.Versions = append(page.Versions, s.Versions...)
-		if s.Machine != "" {
-			page.Runs.add(s)
-		}
+		sections = append(sections, section{part: p, record: r, placedRows: p.placeRows(r.Rows)})
 	}
-	page.Versions = slices.Compact(slices.Sorted(slices.Values(page.Versions)))
-	t := template.Must(template.New("").Funcs(template.FuncMap{"table": figure.Table, "join": strings.Join, "summarize": summarize}).Parse(pageTemplate))
-	var out bytes.Buffer
-	err := t.Execute(&out, page)
-	return out.Bytes(), err
+	return sections, nil
 }
 
-func writePage() error {
-	content, err := renderPage(os.DirFS("."))
+func countMisses(rows []figure.Row) (n int) {
+	for _, r := range rows {
+		if r.Missed() {
+			n++
+		}
+	}
+	return n
+}
+
+func writePages() error {
+	pages, err := renderPages(os.DirFS("."))
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(pageFile, content, 0o644)
+	for path, content := range pages {
+		if err := os.WriteFile(path, content, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -25,11 +25,13 @@ const (
 
 var reasons = []reason{
 	{"headline", "^Kafka: .*on defaults", oneHandler},
+	{"headline", "Holdfast / the handler without a broker", "The cause was not measured. The broker shares two cores and a disk with the database, and the peers also stay below the handler alone."},
 
 	{"network", "auto-commit", "To count crashes, Holdfast waits for a commit before it runs each prefetch, and the loop commits on a timer."},
 	{"network", "^Kafka, .*Watermill", "Holdfast runs at most 2,000 records for each commit's round trip, and Watermill commits on a timer."},
 	{"network", "10 ms handler", oneHandler},
 	{"network", "single active", "Without `StrictOrder`, Holdfast takes one message for each round trip, so that a pause or a crash affects no others."},
+	{"network", "one key in strict order / a plain loop", "The reason is not known. The rounds differ widely, and the medians of the two sides are level."},
 	{"network", "median latency /", "A row waits for half of `Poll` on average, and the loop polls again at once after it finds rows."},
 	{"network", "poll every 10 ms", "A row still waits for half of `Poll`, and the relay commits a claim before it publishes."},
 	{"network", "^JetStream.*prefetch of 1,000", "The processor is the limit, and Holdfast also tracks its open messages and has its acks confirmed."},
@@ -73,7 +75,7 @@ var reasons = []reason{
 	{"pubsub-batch", "after the count", "Holdfast looks up the target before the first copy, and checks after each batch that it still exists."},
 }
 
-// withReason explains a missed target, and a ratio that is lost beyond the noise. Against an easier case, that is optional.
+// withReason explains a missed target, and a ratio that is lost beyond the noise. For a row without a peer, a lost ratio needs no reason.
 func (p part) withReason(r figure.Row) figure.Row {
 	if isNoise(r) || !r.Missed() && !isLost(r) {
 		return r
@@ -90,13 +92,13 @@ func (p part) withReason(r figure.Row) figure.Row {
 	return r
 }
 
-// hasRealPeer reports whether r compares Holdfast with another library or a plain loop. It assumes so for a new row, which
-// therefore cannot lose in silence.
+// hasRealPeer reports whether r compares Holdfast with a program that does not use it, such as another library or a plain loop.
+// It assumes so for a new row, which therefore cannot lose in silence.
 func (p part) hasRealPeer(r figure.Row) bool {
-	return r.Ratio > 0 && !isNoise(r) && !matches(p.easier, r)
+	return r.Ratio > 0 && !isNoise(r) && !matches(p.withoutPeer, r)
 }
 
-// isNoise reports whether r compares Holdfast with itself.
+// isNoise reports whether r compares two identical copies of Holdfast. The benchmarks call such a row "A/A".
 func isNoise(r figure.Row) bool { return strings.HasSuffix(r.Name, "A/A") }
 
 // isLost reports whether the peer was better by more than the noise, or in each of several rounds.

@@ -105,10 +105,10 @@ func mysql(product string) (string, error) {
 	return product + " " + version, err
 }
 
-// findCommit fails if the tree has uncommitted changes. The results and the page do not count, so that parts can be measured
+// findCommit fails if the tree has uncommitted changes. The results and the pages do not count, so that parts can be measured
 // one after the other.
 func findCommit() (string, error) {
-	changes, err := output("git", "status", "--porcelain", "--untracked-files=all", "--", ":!"+resultsDir, ":!"+pageFile)
+	changes, err := output("git", "status", "--porcelain", "--untracked-files=all", "--", ":!"+resultsDir, ":!"+benchmarkPage)
 	if err != nil {
 		return "", err
 	}

@@ -3,7 +3,6 @@ package awssqs
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"flag"
@@ -72,7 +71,7 @@ type accountProxy struct {
 func newAccountProxy(t *testing.T, conf aws.Config) *accountProxy {
 	e, err := sqs.NewDefaultEndpointResolverV2().ResolveEndpoint(t.Context(), sqs.EndpointParameters{Region: &conf.Region, Endpoint: sqs.NewFromConfig(conf).Options().BaseEndpoint})
 	noError(t, err)
-	p := &accountProxy{conf: conf, endpoint: e.URI.String(), prefix: "holdfast-test-" + rand.Text()[:8] + "-"}
+	p := &accountProxy{conf: conf, endpoint: e.URI.String(), prefix: "holdfast-test-" + testenv.RandomName(8) + "-"}
 	t.Logf("the names of this run's queues begin with %s", p.prefix)
 	server := httptest.NewServer(p)
 	p.url = server.URL

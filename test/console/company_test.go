@@ -123,7 +123,7 @@ func TestANewServiceReachesOnlyItsTeam(t *testing.T) {
 	t.Parallel()
 	c, shop, payroll := newCompany(t), newDeadLetterSite(t), newDeadLetterSite(t)
 	kafka := testenv.NeedKafka(t, "kafka4")
-	topic := "tasks-" + strings.ToLower(rand.Text()[:8])
+	topic := "tasks-" + testenv.RandomName(8)
 	c.configure(testenv.NeedPostgres(t).URL, map[string]string{
 		"shop": shop.allQueues(), "payroll": payroll.allQueues(), "stream": fmt.Sprintf(`url: %q, queues: ["%s*"]`, kafka.URL, topic),
 	})

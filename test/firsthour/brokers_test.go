@@ -2,7 +2,6 @@ package firsthour
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"strings"
@@ -69,7 +68,7 @@ func TestKafka(t *testing.T) {
 	must(t, err)
 	t.Cleanup(client.Close)
 	admin := kadm.NewClient(client)
-	suffix := strings.ToLower(rand.Text()[:8])
+	suffix := testenv.RandomName(8)
 	topics := func(ending string) []string {
 		all, err := admin.ListTopics(context.Background())
 		must(t, err)

@@ -2,7 +2,6 @@ package foreign_test
 
 import (
 	"context"
-	"crypto/rand"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -77,7 +76,7 @@ func TestKeepYourLibrary_on_Kafka(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := testenv.NeedKafka(t, "kafka4")
 			s := &fixture{T: t}
-			own := "t" + strings.ToLower(rand.Text()[:8])
+			own := "t" + testenv.RandomName(8)
 			topic := own + "orders"
 			client, err := kgo.NewClient(kgo.SeedBrokers(server.Address))
 			s.must(err)

@@ -2,7 +2,6 @@ package foreign_test
 
 import (
 	"context"
-	"crypto/rand"
 	"path"
 	"strings"
 	"testing"
@@ -62,7 +61,7 @@ type kafkaOrders struct {
 
 func newKafkaOrders(t *testing.T, deadLetterConfig map[string]*string) *kafkaOrders {
 	server := testenv.NeedKafka(t, "kafka4")
-	own := "t" + strings.ToLower(rand.Text()[:8])
+	own := "t" + testenv.RandomName(8)
 	q := &kafkaOrders{
 		fixture: &fixture{T: t}, url: server.URL, address: server.Address, prefix: own,
 		topic: own + "orders", replayTopic: own + "orders.replay." + own + "billing", letters: own + "orders-dlt", group: own + "billing",

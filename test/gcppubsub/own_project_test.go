@@ -2,7 +2,6 @@ package gcppubsub
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -24,6 +23,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
@@ -34,7 +34,7 @@ var ownProject = flag.String("project", "", "run TestOwnProject in this Google C
 func TestOwnProject(t *testing.T) {
 	needsLongTimeout(t)
 	t.Parallel()
-	s := &testEnv{sourceKind: sourceKind{mode: driver.ModePull}, prefix: "holdfast-suite-" + rand.Text()[:8], cuts: map[broker.Broker]func(){}}
+	s := &testEnv{sourceKind: sourceKind{mode: driver.ModePull}, prefix: "holdfast-suite-" + testenv.RandomName(8), cuts: map[broker.Broker]func(){}}
 	conf := driver.Config{Project: project, Namespace: s.prefix, Backlog: s.countByPulling, CallTimeout: callTakes}
 	service := "pubsub.googleapis.com:443"
 	if *ownProject == "" {

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"strings"
 	"testing"
@@ -51,7 +50,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func uniqueName() string { return strings.ToLower(rand.Text()[:10]) }
+func uniqueName() string { return testenv.RandomName(10) }
 
 func split(queue string) (topic, group string) {
 	topic, group, _ = strings.Cut(queue, "/")

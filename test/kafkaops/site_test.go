@@ -2,7 +2,6 @@ package kafkaops
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"strings"
 	"testing"
@@ -38,7 +37,7 @@ func onEachKafka(t *testing.T, test func(*site)) {
 
 func newSite(t *testing.T, k testenv.Kafka) *site {
 	testenv.Command(t) // before any time limit runs
-	name := "t" + strings.ToLower(rand.Text()[:8])
+	name := "t" + testenv.RandomName(8)
 	s := &site{T: t, server: k, name: name, topic: name + "-orders", group: "connect-" + name, url: k.URL, dir: t.TempDir()}
 	s.client = s.newClient()
 	s.admin, s.driver, s.queue = kadm.NewClient(s.client), s.open(k.URL), s.topic+"/"+s.group

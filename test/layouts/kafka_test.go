@@ -2,7 +2,6 @@ package layouts
 
 import (
 	"context"
-	"crypto/rand"
 	"slices"
 	"strings"
 	"sync"
@@ -95,7 +94,7 @@ func (s *kafkaSite) emptyRetriesAfterRollback() {
 }
 
 func newKafkaSite(t *testing.T, k testenv.Kafka) *kafkaSite {
-	name := "t" + strings.ToLower(rand.Text()[:8])
+	name := "t" + testenv.RandomName(8)
 	s := &kafkaSite{server: k, topic: name + ".orders", group: name + "-billing"}
 	s.site = &site{T: t, dir: t.TempDir(), namespace: name, source: s.topic + "/" + s.group, env: []string{"HOLDFAST_BROKER=" + k.URL}, count: s.records}
 	var err error

@@ -2,7 +2,6 @@ package looks
 
 import (
 	"context"
-	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
@@ -34,7 +33,7 @@ func newKafkaQueue(t *testing.T, node testenv.Kafka, place Place) Queue {
 	must(t, err)
 	t.Cleanup(client.Close)
 	k := kafka{t, client, kadm.NewClient(client)}
-	topic := "looks" + strings.ToLower(rand.Text()[:8])
+	topic := "looks" + testenv.RandomName(8)
 	t.Cleanup(func() { k.deleteAll(topic) })
 	start := k.createTopic(topic)
 	testenv.Eventually(t, patience, "the group has offsets", func() bool { return k.admin.CommitAllOffsets(t.Context(), topic, start) == nil })

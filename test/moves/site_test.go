@@ -59,7 +59,7 @@ type site struct {
 
 func newSite(t *testing.T, connect func(*site) server, entry string, code queues.Code) *site {
 	testenv.Command(t) // before any time limit runs
-	s := &site{T: t, entry: entry, code: code, namespace: "t" + strings.ToLower(rand.Text()[:8]), dir: t.TempDir()}
+	s := &site{T: t, entry: entry, code: code, namespace: "t" + testenv.RandomName(8), dir: t.TempDir()}
 	s.server = connect(s)
 	s.queue = s.server.createQueue("orders")
 	return s

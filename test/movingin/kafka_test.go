@@ -2,7 +2,6 @@ package movingin
 
 import (
 	"context"
-	"crypto/rand"
 	"strings"
 	"sync"
 	"testing"
@@ -38,7 +37,7 @@ func (s *site) startKafkaClient(address, topic, group string) (stop func()) {
 
 func TestKafka_in_and_back(t *testing.T) {
 	server := testenv.NeedKafka(t, "kafka4")
-	topic, group := "orders-"+rand.Text()[:8], "billing-"+rand.Text()[:8]
+	topic, group := "orders-"+testenv.RandomName(8), "billing-"+testenv.RandomName(8)
 	s := newSite(t, "HOLDFAST_BROKER="+server.URL+"?assignor=range")
 	s.follow("Kafka")
 	for i, line := range s.commands {

@@ -2,7 +2,6 @@ package onebug
 
 import (
 	"context"
-	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +24,7 @@ func newKafkaQueue(t *testing.T, node testenv.Kafka) Queue {
 	must(t, err)
 	t.Cleanup(client.Close)
 	admin := kadm.NewClient(client)
-	topic := "onebug" + strings.ToLower(rand.Text()[:8])
+	topic := "onebug" + testenv.RandomName(8)
 	t.Cleanup(func() { deleteTopics(t, admin, topic) })
 	q := Queue{Broker: node.URL, Source: topic + "/" + topic, DeadLetters: topic + "-dlt", HasNeighbours: true}
 	for _, name := range []string{q.DeadLetters, topic} {

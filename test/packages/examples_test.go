@@ -4,9 +4,7 @@ package packages
 
 import (
 	"context"
-	"crypto/rand"
 	"net/url"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -51,7 +49,7 @@ func (p *project) useDatabase(statements ...string) func(query string) string {
 	u, err := url.Parse(testenv.NeedPostgres(t).URL)
 	must(t, err)
 	admin := connect(t, u)
-	name := "packages" + strings.ToLower(rand.Text())
+	name := "packages" + testenv.RandomName(26)
 	execute(admin, "CREATE DATABASE "+name)
 	t.Cleanup(func() { execute(admin, "DROP DATABASE "+name+" WITH (FORCE)") })
 	u.Path = "/" + name

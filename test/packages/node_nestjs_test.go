@@ -3,7 +3,6 @@
 package packages
 
 import (
-	"crypto/rand"
 	"net/http"
 	"os"
 	"regexp"
@@ -23,7 +22,7 @@ func TestNestJSTransport(t *testing.T) {
 			if part == "kafka" {
 				p.env = append(p.env, "HOLDFAST_BROKER="+testenv.NeedKafka(t, "kafka4").URL)
 			}
-			p.start(p.copyPrograms(nodePrograms)+"/nestjs.js", part, "nest"+rand.Text()).wantExit(0)
+			p.start(p.copyPrograms(nodePrograms)+"/nestjs.js", part, "nest"+testenv.RandomName(26)).wantExit(0)
 		})
 	}
 }
@@ -77,7 +76,7 @@ func TestNestJSAsOnThePage(t *testing.T) {
 func TestNestJSExample(t *testing.T) {
 	p, dir := newNodeProject(t, "../../examples/node/shop/src")
 	// Kafka has no virtual hosts, so the example gets a topic and a group of its own.
-	name := "shop" + strings.ToLower(rand.Text())
+	name := "shop" + testenv.RandomName(26)
 	shell(t, `cp examples/node/shop/tsconfig.json "$1"; cd "$1"; mkdir src
 		for file in *.ts; do sed "s|\"shop|\"$2|g; s|/events\"|/$2\"|" "$file" >"src/$file"; done`, dir, name)
 	p.start(typeScriptCompiler, "--project", dir).wantExit(0)

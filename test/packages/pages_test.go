@@ -4,7 +4,6 @@ package packages
 
 import (
 	"context"
-	"crypto/rand"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -67,7 +66,7 @@ func (p *project) useBroker(name string) *strings.Replacer {
 		return strings.NewReplacer(printed, "$HOLDFAST_BROKER")
 	}
 	server := testenv.NeedKafka(p.t, "kafka4")
-	own := strings.ToLower(rand.Text())
+	own := testenv.RandomName(26)
 	p.env = append(p.env, "HOLDFAST_BROKER="+server.URL, "HOLDFAST_MANAGEMENT=")
 	p.deleteTopicsLater(server, own)
 	return strings.NewReplacer(printed, "$HOLDFAST_BROKER", "shop", "shop"+own, "mail/", "mail"+own+"/",

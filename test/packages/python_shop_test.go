@@ -3,7 +3,6 @@
 package packages
 
 import (
-	"crypto/rand"
 	"fmt"
 	"strings"
 	"syscall"
@@ -21,7 +20,7 @@ func (p *pythonProject) startShop(workers string) *program {
 
 func (p *pythonProject) putShopOnKafka() {
 	server := testenv.NeedKafka(p.t, "kafka4")
-	topic := "shop" + strings.ToLower(rand.Text())
+	topic := "shop" + testenv.RandomName(26)
 	p.env = append(p.env, "HOLDFAST_BROKER="+server.URL, "HOLDFAST_MANAGEMENT=", "SHOP_EXCHANGE="+topic)
 	p.deleteTopicsLater(server, topic)
 }

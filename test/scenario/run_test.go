@@ -2,7 +2,6 @@ package scenario
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -56,7 +55,7 @@ func newRun(t *testing.T, scenario string) *run {
 	t.Helper()
 	p, err := newPlan(scenario)
 	must(t, err)
-	r := &run{plan: p, t: t, name: "scenario" + strings.ToLower(rand.Text()[:10])}
+	r := &run{plan: p, t: t, name: "scenario" + testenv.RandomName(10)}
 	r.evidence.parked = map[event]holdfast.Reason{}
 	r.db = newDatabase(t, r.name)
 	r.config = processConfig{Scenario: scenario, Command: *command, DatabaseURL: r.db.url.String(), CallLogURL: r.db.url.String()}

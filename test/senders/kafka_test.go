@@ -2,7 +2,6 @@ package senders
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
@@ -106,7 +105,7 @@ func newKafkaQueue(t *testing.T, node testenv.Kafka, settings string, format let
 		kgo.MetadataMinAge(10*time.Millisecond), kgo.FetchMaxWait(200*time.Millisecond))
 	must(t, err)
 	t.Cleanup(client.Close)
-	k := &kafka{t: t, client: client, admin: kadm.NewClient(client), topic: "t" + strings.ToLower(rand.Text()[:8]), format: format}
+	k := &kafka{t: t, client: client, admin: kadm.NewClient(client), topic: "t" + testenv.RandomName(8), format: format}
 	name := k.createQueue(k.topic, partitions)
 	client.AddConsumeTopics(k.topic)
 	return Queue{

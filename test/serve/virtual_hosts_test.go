@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"crypto/rand"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -31,7 +30,7 @@ type cluster struct {
 }
 
 func newCluster(t *testing.T) *cluster {
-	c := &cluster{rabbit: testenv.Need(t, "rabbitmq4"), prefix: strings.ToLower(rand.Text()[:8]) + "-"}
+	c := &cluster{rabbit: testenv.Need(t, "rabbitmq4"), prefix: testenv.RandomName(8) + "-"}
 	c.url = c.rabbit.VHost(t)
 	c.site = &site{at: onSQLite(t), host: host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_CONFIG=serve.yaml"}}}
 	db, err := app.OpenStore(t.Context(), c.at)

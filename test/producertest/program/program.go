@@ -3,7 +3,6 @@ package program
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -22,6 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
@@ -94,7 +94,7 @@ func newProgram(t *testing.T, env setup, ordered bool) *program {
 	p := &program{T: t, ctx: ctx, broker: env.Open(t).(programBroker)}
 	t.Cleanup(func() { _ = p.broker.Close() })
 	if declarer, ok := p.broker.(broker.Declarer); ok && env.declares {
-		p.topic = TopicPrefix + strings.ToLower(rand.Text()[:6])
+		p.topic = TopicPrefix + testenv.RandomName(6)
 		p.queue = p.topic + "/books-" + p.topic
 		p.declare = &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: p.topic, Key: "#"}}, Ordered: ordered}
 		p.must(declarer.Declare(ctx, p.queue, *p.declare))

@@ -51,7 +51,7 @@ func TestEachFigureHasOnePlace(t *testing.T) {
 		"| 1.02 |":                   benchmarkPage,
 		"| 1.33 |":                   resultsPage,
 		"ratios of 0.95 to 1.04":     benchmarkPage,
-		"targets there, it misses 1": benchmarkPage,
+		"Missed targets on that page: 1": benchmarkPage,
 		"A/A":                        "neither",
 	} {
 		for path, content := range pages {
@@ -68,7 +68,7 @@ func TestEachFigureHasOnePlace(t *testing.T) {
 
 func TestThePageWarnsOfABusyMachine(t *testing.T) {
 	for cores, warns := range map[string]bool{"0.1": false, "1.5": true} {
-		result := `{"load":{"before":` + cores + `},"rows":[{"name":"with a peer","ratio":1},{"name":"without"}]}`
+		result := `{"commit":"0816c28a","load":{"before":` + cores + `},"rows":[{"name":"with a peer","ratio":1},{"name":"without"}]}`
 		for path, got := range mustRender(t, fstest.MapFS{parts[0].file(): {Data: []byte(result)}}) {
 			if strings.Contains(string(got), "The machine was busy") != warns {
 				t.Errorf("%s cores were busy, and %s says:\n%s", cores, path, got)
@@ -121,7 +121,7 @@ func TestThePageHidesNoMissAndNoRealPeer(t *testing.T) {
 	if got := namesOf(placed.WithPeer); got != "list / a loop; old / a loop" {
 		t.Errorf("the benchmark page has %q", got)
 	}
-	if got := namesOf(placed.WithoutPeer); got != "list b; old a; list c (the worst of 2)" {
+	if got := namesOf(placed.WithoutPeer); got != "list b; old a; list c (the worst ratio of 2 such rows)" {
 		t.Errorf("the page beside the results has %q", got)
 	}
 }

@@ -48,22 +48,6 @@ type page struct {
 	MissesElsewhere int
 }
 
-// Runs returns the names of the page's parts, by machine and then by commit.
-func (p page) Runs() map[string]map[string][]string {
-	runs := map[string]map[string][]string{}
-	for _, s := range p.Sections {
-		if s.Machine == "" {
-			continue
-		}
-		if runs[s.Machine] == nil {
-			runs[s.Machine] = map[string][]string{}
-		}
-		byCommit := runs[s.Machine]
-		byCommit[s.Commit] = append(byCommit[s.Commit], s.Name)
-	}
-	return runs
-}
-
 // Versions returns each product and version that one of the page's parts has used.
 func (p page) Versions() []string {
 	var versions []string

@@ -37,7 +37,7 @@ var parts = []part{
 			"Batches keep both cores busy, while the peers mostly wait for round trips. So the gain depends on the processor. " +
 			"The last column gives the same ratio for the batch handler when it is called without a broker, which is the most that a consumer could reach. " +
 			"[The decisions](decisions.md#speed) say where the difference goes.\n" +
-			"- **On defaults**, each side has one handler, except that Watermill has one for each of Kafka's 16 partitions. The README's Go example sets 16.",
+			"- **On defaults**, each side has one handler, except that Watermill has one for each of Kafka's 16 partitions. The README's Go example sets 16, so its large ratios show only the effect of more handlers.",
 		needs:    []string{"rabbitmq4", "postgres", "kafka4"},
 		commands: []string{"run -C bench/network . -headline"},
 	},
@@ -45,8 +45,8 @@ var parts = []part{
 		Name: "network", Title: "Over a network",
 		About: "These rows show how much a distant broker slows a consumer. A proxy adds 2 or 20 ms to each round trip. " +
 			"Consumers work on a backlog of 256-byte messages. Their handler is empty unless the row says otherwise, so only the libraries' own cost counts. " +
-			"The relay is the process that publishes the rows of [the outbox](../outbox/outbox.md).",
-		AboutRowsWithoutPeer: "Serial round trips are requests that each wait for the answer to the one before. The bulk commands run at a round trip of 10 ms.",
+			"Kafka's topic has six partitions, and Watermill runs a handler for each. The relay is the process that publishes the rows of [the outbox](../outbox/outbox.md).",
+		AboutRowsWithoutPeer: "Serial round trips are requests that each wait for the answer to the one before. The bulk commands are `replay`, `export` and the like, and a replay by serve, which is called a plan. They run at a round trip of 10 ms.",
 		needs:                []string{"rabbitmq4", "postgres", "kafka4"},
 		commands:             []string{"run -C bench/network ."},
 		withoutPeer:          `/ (the target|messages)$`,
@@ -64,20 +64,21 @@ var parts = []part{
 		Name: "packages", Title: "The packages for Python and Node",
 		About: "Both packages are called holdfast-mq. They start Holdfast as a second process, the sidecar, which talks to the broker for them. " +
 			"An async handler waits for 10 ms, with 64 messages at once, on RabbitMQ at a round trip of 2 ms. " +
-			"The peers limit their concurrency by a prefetch of 64. Holdfast keeps its default prefetch, which is then 128. " +
+			"The peers limit their concurrency by a prefetch of 64. Holdfast keeps its default prefetch, which is then 128, so its handlers do not wait for a round trip between messages. That alone explains a ratio of up to 1.2. " +
 			"Publishers wait for the broker's confirmation of each message.",
 		needs:       []string{"rabbitmq4"},
 		commands:    []string{"run -C bench/network . -packages"},
-		withoutPeer: `with / |plus 60 MiB`,
+		withoutPeer: `with / |the target`,
 	},
 	{
 		Name: "rabbitmq", Title: "Consuming from RabbitMQ",
 		About: "Each consumer has an empty handler and a fixed prefetch, and reads a quorum queue of RabbitMQ 4 unless the row names another version. The loops use the same client as Holdfast. A consumer gets at most its prefetch of messages in each round trip. " +
-			"To park or retry, Holdfast needs a confirmed copy with failure headers before each ack.",
+			"To park or retry, Holdfast needs a confirmed copy with failure headers before each ack. " +
+			"The loop that coalesces acks acknowledges 32 messages at once. The bare pipelined loop publishes its copies without waiting for each confirm.",
 		needs:       []string{"rabbitmq4", "rabbitmq3"},
 		commands:    []string{consumer + "rabbitmq"},
 		withoutPeer: `no telemetry`,
-		details:     `^RabbitMQ 3|CPU$|allocations$`,
+		details:     `^RabbitMQ 3|allocations$`,
 		omit:        `^RabbitMQ 4\S*: `,
 	},
 	{
@@ -127,7 +128,7 @@ var parts = []part{
 	{
 		Name: "hold", Title: "A long hold queue",
 		About: "Two replicas share a hold queue with messages of 256 bytes, on RabbitMQ 4. The broker counts the deliveries, and a plain client checks that each message returns once. " +
-			"The heap is that of both replicas and this client. The schedule reads each message four times. On a busy machine, sweeps take longer than their interval, which lowers the count and raises the delay.",
+			"The delay of the latest is the longest time that a message stayed past its due time. The heap is that of both replicas and this client. The schedule reads each message four times. On a busy machine, sweeps take longer than their interval, which lowers the count and raises the delay.",
 		needs:       []string{"rabbitmq4"},
 		commands:    []string{"test ./test/rabbitmq -run ^$ -benchtime 1x -timeout 0 -bench Hold"},
 		withoutPeer: everyRow,
@@ -148,12 +149,11 @@ var parts = []part{
 		withoutPeer: everyRow,
 	},
 	{
-		Name: "readers", Title: "Readers",
+		Name: "readers", Title: "Reading the delivery count",
 		About:       "The extra work that a driver does to read the delivery count of a message.",
 		commands:    []string{consumer + "readers"},
 		withoutPeer: everyRow,
-		series:      []string{"allocations"},
-		details:     "time",
+		series:      []string{"allocations", "time"},
 	},
 	{
 		Name: "relay", Title: "The relay",
@@ -165,7 +165,9 @@ var parts = []part{
 	},
 	{
 		Name: "outbox", Title: "The outbox",
-		About: "Holdfast's relay and Watermill's forwarder each move a backlog from PostgreSQL to RabbitMQ. The rows and the queue are the same as for [the relay](#the-relay).",
+		About: "Holdfast's relay and Watermill's forwarder each move a backlog of rows of 256 bytes from PostgreSQL to a classic queue on RabbitMQ.",
+		AboutRowsWithoutPeer: "\"None\" is the same relay without old, published rows in its table and without ordering keys. " +
+			"The last rows time single messages beside a hindrance, such as a transaction that stays open for long (an old snapshot) or rows that no queue takes.",
 		needs: []string{"rabbitmq4", "postgres"},
 		commands: []string{"run -C bench/outbox . -parts relay,waiting -rows 100000 -published 5000000 -beside unrouted,held,snapshot,writer " +
 			"-only watermill,published,keys-all,keys-1000,key-1,key-1-100,sqlite"},
@@ -182,7 +184,7 @@ var parts = []part{
 	},
 	{
 		Name: "mysql", Title: "The outbox on MySQL",
-		About:       "The rows and the queue are the same as for [the relay](#the-relay). Watermill uses its queue schema on the same server, with batches of 1,000 and confirms.",
+		About:       "The relay moves a backlog of rows of 256 bytes from MySQL or MariaDB to a classic queue on RabbitMQ. Watermill uses its queue schema on the same server, with batches of 1,000 and confirms.",
 		needs:       []string{"rabbitmq4", "postgres", "mysql", "mariadb"},
 		commands:    []string{"run -C bench/outbox . -parts mysql -rows 10000", "run -C bench/outbox . -parts mysql -mysql mariadb -rows 10000"},
 		withoutPeer: `rows / \d+ rows|round trips`,
@@ -192,7 +194,7 @@ var parts = []part{
 		Name: "store", Title: "The failure store",
 		About:       "Ingest moves failed messages of 1 KB from quorum queues on RabbitMQ into the store, and grouping sorts them by their error. \"Taking messages\" removes them from the queues without storing them.",
 		needs:       []string{"rabbitmq4", "postgres"},
-		commands:    []string{failureStore + "Ingest -moved 30000"},
+		commands:    []string{failureStore + "Ingest -moved 30000 -count 3"},
 		withoutPeer: everyRow,
 		omit:        ` without storing them`,
 	},
@@ -206,7 +208,8 @@ var parts = []part{
 	{
 		Name: "plans", Title: "A replay by a plan",
 		About: "A plan is a replay that `holdfast serve` carries out: it sends failed messages from its database back to their queue. " +
-			"These have 1 KB, and go to a quorum queue on RabbitMQ. The shovel is RabbitMQ's own plugin, and moves them from another queue.",
+			"These have 1 KB, and go to a quorum queue on RabbitMQ. The preview that a plan normally shows first is skipped. " +
+			"The shovel is RabbitMQ's own plugin, and moves them from another queue. The bare pipelined loop publishes them from memory, without waiting for each confirm.",
 		needs:    []string{"rabbitmq4", "postgres"},
 		commands: []string{failureStore + "Plan"},
 	},
@@ -227,7 +230,8 @@ var parts = []part{
 	},
 	{
 		Name: "states", Title: "Seeing and steering a queue",
-		About:       "Two serves on PostgreSQL, on their defaults. The announced services do not report; the paused ones have two reporting sidecars. Each case runs once.",
+		About:       "These rows show how long serve takes to announce a stopped queue with an alarm, and how long a pause takes. Two serves run on PostgreSQL, on their defaults. " +
+			"In the cases with an alarm, the service sends no status to serve, and \"another client\" is a consumer without Holdfast. The paused services have two sidecars that do send it.",
 		needs:       []string{"rabbitmq4", "kafka4", "postgres"},
 		commands:    []string{"test -C test/console -run ^$ -benchtime 1x -timeout 0 -bench QueueStates"},
 		withoutPeer: everyRow,
@@ -237,8 +241,8 @@ var parts = []part{
 		About: "`holdfast serve` polls each queue, to raise an alarm when its messages wait too long. " +
 			"Here it runs with `--webhook` on SQLite, and watches 2,000 consumers of JetStream until its metrics have the wait of each. " +
 			"Its peak memory is compared with that of a serve with one queue.",
-		AboutRowsWithoutPeer: "The NATS server counts the requests, including the doctor's. " +
-			"Another serve watches a dead-letter stream that gets a million messages of 1 KB, and is then asked to read them.",
+		AboutRowsWithoutPeer: "The NATS server counts the requests, including the doctor's. A queue \"has a wait\" once serve has polled it. " +
+			"Another serve watches a dead-letter stream that gets a million messages of 1 KB, and is then asked to read them. The last three rows are from that serve.",
 		commands:    []string{"test ./test/serve -run ^$ -benchtime 1x -timeout 0 -bench Watch", "test ./test/serve -run ^$ -benchtime 1x -timeout 0 -bench Flood"},
 		withoutPeer: everyRow,
 	},

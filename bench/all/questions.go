@@ -9,23 +9,54 @@ import (
 
 // question is something that people ask before they choose Holdfast. One row of one part answers it.
 type question struct {
-	text string
-	part string
-	row  string // a pattern; the first row of the part whose name matches is the answer
+	text     string
+	compared string // replaces the row's name, which makes sense only under its section's description
+	part     string
+	row      string // a pattern; the first row of the part whose name matches is the answer
 }
 
 // questions open the page, in this order.
 var questions = []question{
-	{"Does it slow a real handler on RabbitMQ?", "headline", "^RabbitMQ: Holdfast / the handler"},
-	{"And on Kafka?", "headline", "^Kafka: Holdfast / the handler"},
-	{"What if I leave Kafka's concurrency at 1?", "headline", "^Kafka: .*on defaults"},
-	{"What do batches gain?", "headline", "^RabbitMQ: batches.*best peer"},
-	{"How fast is it in Python?", "packages", "holdfast-mq / FastStream"},
-	{"And in Node?", "packages", "^Node, 2 ms: holdfast-mq"},
-	{"What does serve need to watch 2,000 queues?", "watch", "^more memory"},
-	{"How fast is a replay?", "plans", "^PostgreSQL.*shovel"},
-	{"How fast is the outbox?", "outbox", "Watermill"},
-	{"How many requests does SQS bill?", "sqs-cost", "^a handler of 2ms"},
+	{
+		text: "Does it slow a real handler on RabbitMQ?", compared: "Holdfast / the same handler without a broker",
+		part: "headline", row: "^RabbitMQ: Holdfast / the handler",
+	},
+	{
+		text: "And on Kafka?", compared: "Holdfast / the same handler without a broker",
+		part: "headline", row: "^Kafka: Holdfast / the handler",
+	},
+	{
+		text: "What if I leave the concurrency at 1?", compared: "Holdfast / Watermill, both with their defaults on Kafka",
+		part: "headline", row: "^Kafka: .*on defaults",
+	},
+	{
+		text: "What do batches gain?", compared: "Holdfast with 50 messages in a transaction / the best peer with one, on RabbitMQ",
+		part: "headline", row: "^RabbitMQ: batches.*best peer",
+	},
+	{
+		text: "How fast is it in Python?", compared: "Holdfast / FastStream, with 64 handlers of 10 ms and each its own prefetch",
+		part: "packages", row: "holdfast-mq / FastStream",
+	},
+	{
+		text: "And in Node?", compared: "Holdfast / amqplib, with 64 handlers of 10 ms and each its own prefetch",
+		part: "packages", row: "^Node, 2 ms: holdfast-mq",
+	},
+	{
+		text: "What does serve need to watch 2,000 queues?", compared: "Memory beyond that for one queue / our goal",
+		part: "watch", row: "^more memory",
+	},
+	{
+		text: "How fast is a replay by serve?", compared: "A replay from PostgreSQL, without its preview / RabbitMQ's Shovel plugin",
+		part: "plans", row: "^PostgreSQL.*shovel",
+	},
+	{
+		text: "How fast is the outbox?", compared: "Holdfast's relay / Watermill's SQL forwarder",
+		part: "outbox", row: "Watermill",
+	},
+	{
+		text: "How many requests does SQS bill?", compared: "Requests / messages, with a handler of 2 ms",
+		part: "sqs-cost", row: "^a handler of 2ms",
+	},
 }
 
 // takeAnswers removes the rows that answer a question from the rows of a part. It returns them by their question.
@@ -55,7 +86,7 @@ func answerQuestions(sections []section) (rows []figure.Row) {
 		if !answered {
 			continue
 		}
-		row.Name = "[" + q.text + "](#" + s.Anchor() + ") " + row.Name
+		row.Name = "[" + q.text + "](#" + s.Anchor() + ") " + q.compared
 		rows = append(rows, row.In(""))
 	}
 	return rows

@@ -27,7 +27,7 @@ var reasons = []reason{
 	{"headline", "^Kafka: .*on defaults", oneHandler},
 	{"headline", "Holdfast / the handler without a broker", "The cause was not measured. The broker shares two cores and a disk with the database, and the peers also stay below the handler alone."},
 
-	{"network", "auto-commit", "To count crashes, Holdfast waits for a commit before it runs each prefetch, and the loop commits on a timer."},
+	{"network", "auto-commit", "Holdfast waits for a commit before it handles fetched records, so that it can tell later which of them crashed the process. The loop commits on a timer."},
 	{"network", "^Kafka, .*Watermill", "Holdfast runs at most 2,000 records for each commit's round trip, and Watermill commits on a timer."},
 	{"network", "10 ms handler", oneHandler},
 	{"network", "single active", "Without `StrictOrder`, Holdfast takes one message for each round trip, so that a pause or a crash affects no others."},
@@ -37,7 +37,7 @@ var reasons = []reason{
 	{"network", "^JetStream.*prefetch of 1,000", "The processor is the limit, and Holdfast also tracks its open messages and has its acks confirmed."},
 
 	{"publishing", "^JetStream", "Most of the gap is processor time to copy, encode and route each message. Holdfast also asks once for each batch whether the queue's consumer still exists, and sends three more headers."},
-	{"publishing", "^Kafka", "Most of the gap is processor time to copy each message and wrap it for the queue's retry topic. A smaller part is gzip, which KafkaJS can read, against franz-go's faster snappy."},
+	{"publishing", "^Kafka", "Most of the gap is processor time to copy each message and wrap it for the queue's retry topic. A smaller part is compression: Holdfast uses gzip, because KafkaJS cannot read franz-go's faster snappy without a plugin."},
 
 	{"packages", "without pages of files", secondProcess},
 	{"packages", "peak memory of both", "Most of the difference is the sidecar's program code, which processes share and the kernel can drop."},
@@ -50,7 +50,7 @@ var reasons = []reason{
 
 	{"kafka", "commits after each prefetch", "Handlers and commits take turns, so Holdfast's bookkeeping for each record adds to the commit's round trip."},
 	{"kafka", "^empty handler: 1 %", "A failed record keeps its prefetch slot until its copy is stored."},
-	{"kafka", "bytes allocated", "Each record gets a message with headers, which a handler may keep, and a job that is not reused."},
+	{"kafka", "bytes allocated", "Each record gets a message with headers, which a handler may keep, and an object for bookkeeping that is not reused."},
 	{"kafka-cost", "median latency", "The reason for this small difference is not known."},
 	{"kafka-cost", "peak memory", "The reason for this small excess is not known."},
 

@@ -85,7 +85,7 @@ func keepWorst(rows []figure.Row, pattern string) (kept []figure.Row) {
 		n++
 	}
 	if n > 1 {
-		worst.Name += fmt.Sprintf(" (the worst of %d)", n)
+		worst.Name += fmt.Sprintf(" (the worst ratio of %d such rows)", n)
 	}
 	if n > 0 {
 		kept = append(kept, worst)

@@ -90,7 +90,7 @@ func (r Row) Least(ratio float64) Row { r.AtLeast = ratio; return r }
 func (r Row) Most(ratio float64) Row { r.AtMost = ratio; return r }
 
 // MeasuredLimit records the ratio that a reference reached in our place. A table shows it
-// as in "the handler alone reaches 11.97".
+// as in "the handler alone gets a ratio of 11.97".
 func (r Row) MeasuredLimit(reference string, ratio float64) Row {
 	r.Reference = reference
 	r.ReferenceRatio = ratio

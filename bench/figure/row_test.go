@@ -40,10 +40,23 @@ func TestTheTableSaysWhetherATargetIsMet(t *testing.T) {
 	}
 }
 
+func TestRoundingDoesNotHideAMiss(t *testing.T) {
+	for row, want := range map[Row]string{
+		{Ratio: 0.898, AtLeast: 0.9}: "| 0.898 |",
+		{Ratio: 1.003, AtMost: 1}:    "| 1.003 |",
+		{Ratio: 0.851, AtLeast: 0.9}: "| 0.85 |",
+		{Ratio: 0.902, AtLeast: 0.9}: "| 0.90 |",
+	} {
+		if got := Table([]Row{row}); !strings.Contains(got, want) {
+			t.Errorf("%+v should have %q:\n%s", row, want, got)
+		}
+	}
+}
+
 func TestTheTableShowsTheLimitAndTheReason(t *testing.T) {
 	for row, want := range map[Row]string{
-		Row{Ratio: 0.5}.MeasuredLimit("a loop", 0.617):            "| a loop reaches 0.62 |",
-		Row{Ratio: 0.5}.Least(0.8).MeasuredLimit("a loop", 0.617): "| >= 0.8, **missed**; a loop reaches 0.62 |",
+		Row{Ratio: 0.5}.MeasuredLimit("a loop", 0.617):            "| a loop gets a ratio of 0.62 |",
+		Row{Ratio: 0.5}.Least(0.8).MeasuredLimit("a loop", 0.617): "| >= 0.8, **missed**; a loop gets a ratio of 0.62 |",
 		{Ratio: 0.5, Reason: "It commits."}:                       "| It commits. |",
 		{Ratio: 0.5, AtLeast: 0.8, Reason: "It commits."}:         "| >= 0.8, **missed**. It commits. |",
 	} {
@@ -54,7 +67,7 @@ func TestTheTableShowsTheLimitAndTheReason(t *testing.T) {
 }
 
 func TestAFigureWithoutAPeerHasNoRatio(t *testing.T) {
-	if got := Table([]Row{Alone("a pause", "s", 5)}); !strings.HasSuffix(got, "| a pause | 5 s |  |  |  |\n") {
+	if got := Table([]Row{Alone("a pause", "s", 5)}); !strings.HasSuffix(got, "| a pause | 5 s |  | one run |  |\n") {
 		t.Errorf("got:\n%s", got)
 	}
 }

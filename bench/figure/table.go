@@ -3,6 +3,7 @@ package figure
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -43,22 +44,38 @@ func Table(rows []Row) string {
 			}
 			t.WriteString("| ours / peer | values | ratio | range (rounds) | target and reason |\n|---|--:|--:|--:|---|\n")
 		}
-		var ratio, spread string
-		if r.Ratio > 0 {
-			ratio = fmt.Sprintf("%.2f", r.Ratio)
-		}
-		if r.Rounds > 1 && r.High > 0 {
-			spread = fmt.Sprintf("%.2f-%.2f (%d)", r.Low, r.High, r.Rounds)
-		}
-		fmt.Fprintf(&t, "| %s | %s | %s | %s | %s |\n", r.Name, r.values(), ratio, spread, r.remarks())
+		fmt.Fprintf(&t, "| %s | %s | %s | %s | %s |\n", r.Name, r.values(), r.ratio(), r.spread(), r.remarks())
 	}
 	return t.String()
+}
+
+// ratio has two decimals. It has three if a ratio that misses its target would otherwise look equal to it.
+func (r Row) ratio() string {
+	if r.Ratio <= 0 {
+		return ""
+	}
+	rounded := r
+	rounded.Ratio = math.Round(r.Ratio*100) / 100
+	if r.Missed() && !rounded.Missed() {
+		return fmt.Sprintf("%.3f", r.Ratio)
+	}
+	return fmt.Sprintf("%.2f", r.Ratio)
+}
+
+func (r Row) spread() string {
+	switch {
+	case r.Rounds == 1:
+		return "one run"
+	case r.Rounds > 1 && r.High > 0:
+		return fmt.Sprintf("%.2f-%.2f (%d)", r.Low, r.High, r.Rounds)
+	}
+	return ""
 }
 
 func (r Row) remarks() string {
 	var limit string
 	if r.Reference != "" {
-		limit = fmt.Sprintf("%s reaches %.2f", r.Reference, r.ReferenceRatio)
+		limit = fmt.Sprintf("%s gets a ratio of %.2f", r.Reference, r.ReferenceRatio)
 	}
 	remarks := join("; ", r.verdict(), limit)
 	return join(". ", remarks, r.Reason)

@@ -21,6 +21,10 @@ const (
 	orderKey        = "order.placed"
 )
 
+// connectionChurn is the doctor's check for clients that connect again and again. It counts the connections of the whole
+// broker, which these tests share with others that run at the same time, so its finding says nothing about a recipe.
+const connectionChurn = "HF048"
+
 func TestPlainClients_on_RabbitMQ_retry_and_leave_a_dead_letter(t *testing.T) {
 	t.Parallel()
 	for _, file := range rabbitMQRecipes {
@@ -38,7 +42,7 @@ func TestPlainClients_on_RabbitMQ_retry_and_leave_a_dead_letter(t *testing.T) {
 				}
 				q.deleteQueue("mail") // it has no consumer
 				// The recipe waits for its copy before it acknowledges, so the second connection of HF043 would not help.
-				q.wantNoFinding(recipe, "--skip", "HF043")
+				q.wantNoFinding(recipe, "--skip", "HF043", "--skip", connectionChurn)
 			})
 		}
 	}
@@ -78,7 +82,7 @@ func TestDelayedRetries_of_a_quorum_queue_end_in_a_dead_letter(t *testing.T) {
 	q.setPolicy("retry", strings.NewReplacer(":10000", ":10", ":300000", ":300"))
 	recipe := q.start("python/with_pika_on_quorum.py", "delivery_limit")
 	q.wantRetriesThenDeadLetter(recipe)
-	q.wantNoFinding(recipe)
+	q.wantNoFinding(recipe, "--skip", connectionChurn)
 }
 
 func TestDelayedRetries_leave_a_classic_queue_its_dead_letter_route(t *testing.T) {

@@ -319,7 +319,11 @@ func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		p.declare("orders")
 		p.fill("orders", 1)
-		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
+		b := p.open()
+		// The first session of a connection asks for the broker's time through the exchange, and would rightly end if
+		// that vanished meanwhile. Closing it waits for the answer, so that only the receipt meets the missing exchange.
+		closeSession(p, p.session(b, broker.Subscription{Queue: "orders"}))
+		s := p.session(b, broker.Subscription{Queue: "orders"})
 		wantErr(p, p.plain.ExchangeDelete("holdfast", false, false), nil)
 		s.(broker.Receipter).Receipt("box", broker.News{Copy: "r", Fate: "done"})
 		p.consume(s, 1)

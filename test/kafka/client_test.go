@@ -91,11 +91,18 @@ func (d *driver) reconnect() {
 	d.offline = false
 }
 
-// expel does at once what the coordinator does after the session timeout. It returns the sessions that were members.
-func (d *driver) expel(t testing.TB) (expelled []broker.Session) {
+// sessionsSoFar returns each session that has been opened, with its queue.
+func (d *driver) sessionsSoFar() map[broker.Session]string {
 	d.mu.Lock()
-	sessions := maps.Clone(d.sessions)
-	d.mu.Unlock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.sessions)
+}
+
+// expel does at once what the coordinator does after the session timeout.
+func (d *driver) expel(t testing.TB) { d.expelSessions(t, d.sessionsSoFar()) }
+
+// expelSessions expels those of the sessions that have not ended. It returns the ones that were members.
+func (d *driver) expelSessions(t testing.TB, sessions map[broker.Session]string) (expelled []broker.Session) {
 	for s, queue := range sessions {
 		if s.Err() != nil {
 			continue
@@ -116,9 +123,12 @@ func (d *driver) expel(t testing.TB) (expelled []broker.Session) {
 }
 
 // cut is an outage that outlasts the session timeout. A member survives a shorter one.
-func (d *driver) cut(t testing.TB) {
+func (d *driver) cut(t testing.TB) { d.cutSessions(t, d.sessionsSoFar()) }
+
+// cutSessions is a cut that expels only the given sessions, and waits for their end.
+func (d *driver) cutSessions(t testing.TB, sessions map[broker.Session]string) {
 	d.disconnect()
-	expelled := d.expel(t)
+	expelled := d.expelSessions(t, sessions)
 	d.reconnect()
 	for _, s := range expelled {
 		select {

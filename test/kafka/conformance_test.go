@@ -76,11 +76,7 @@ func (e *suiteEnv) env() brokertest.Env {
 			b.(*driver).expel(t)
 			return b.(*driver).reconnect
 		},
-		Restart: func(t *testing.T) {
-			e.Restart(t)
-			d, _ := e.drivers.Load(t)
-			d.(*driver).cut(t) // the case expects a second session, and a member can outlast a restart
-		},
+		Restart:      e.restartAndEndSessions,
 		RestartTakes: 5 * time.Second,
 		AssignsIDs:   true, ResumesScans: true, AnyKey: true, Slow: 4,
 		LargestBody:    1_048_500,
@@ -93,6 +89,19 @@ func (e *suiteEnv) env() brokertest.Env {
 			"DeadLetter":        "Kafka moves no record of a consumer group by itself",
 		},
 	}
+}
+
+// restartAndEndSessions restarts the server. The suite then expects a new session, but a member of a group can outlast
+// a restart, so the sessions from before it are expelled.
+//
+// A session that was opened since then is left alone. It may not have joined yet, while the group still lists the old
+// member under the same client id. Expelling that member would not end the new session, and the cut would wait in vain.
+func (e *suiteEnv) restartAndEndSessions(t *testing.T) {
+	first, _ := e.drivers.Load(t)
+	d := first.(*driver)
+	before := d.sessionsSoFar()
+	e.Restart(t)
+	d.cutSessions(t, before)
 }
 
 func (e *suiteEnv) publish(t *testing.T, queue, key string, m *broker.Message) {

@@ -128,9 +128,12 @@ func (c *cluster) commit(t testing.TB, queue string, offset int64, metadata stri
 
 func (c *cluster) members(t testing.TB, queue string) []kadm.DescribedGroupMember {
 	_, group := split(queue)
-	groups, err := c.admin.DescribeGroups(context.Background(), group)
-	if err != nil {
-		t.Error(err)
-	}
-	return groups[group].Members
+	var described kadm.DescribedGroup
+	// After a restart, the coordinator answers with an error until it has loaded the group. That is not an empty group.
+	testenv.Eventually(t, patience, "the group can be described", func() bool {
+		groups, err := c.admin.DescribeGroups(context.Background(), group)
+		described = groups[group]
+		return err == nil && !kerr.IsRetriable(described.Err)
+	})
+	return described.Members
 }

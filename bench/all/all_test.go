@@ -47,12 +47,12 @@ func TestEachFigureHasOnePlace(t *testing.T) {
 		{"name":"Python: A/A", "ratio":1.04},
 		{"name":"Node: A/A", "ratio":0.95}]}`)}})
 	for text, wantOn := range map[string]string{
-		"| 1.11 |":                   benchmarkPage,
-		"| 1.02 |":                   benchmarkPage,
-		"| 1.33 |":                   resultsPage,
-		"ratios of 0.95 to 1.04":     benchmarkPage,
+		"| 1.11 |":                       benchmarkPage,
+		"| 1.02 |":                       benchmarkPage,
+		"| 1.33 |":                       resultsPage,
+		"ratios of 0.95 to 1.04":         benchmarkPage,
 		"Missed targets on that page: 1": benchmarkPage,
-		"A/A":                        "neither",
+		"A/A":                            "neither",
 	} {
 		for path, content := range pages {
 			want := 0

@@ -230,7 +230,7 @@ var parts = []part{
 	},
 	{
 		Name: "states", Title: "Seeing and steering a queue",
-		About:       "These rows show how long serve takes to announce a stopped queue with an alarm, and how long a pause takes. Two serves run on PostgreSQL, on their defaults. " +
+		About: "These rows show how long serve takes to announce a stopped queue with an alarm, and how long a pause takes. Two serves run on PostgreSQL, on their defaults. " +
 			"In the cases with an alarm, the service sends no status to serve, and \"another client\" is a consumer without Holdfast. The paused services have two sidecars that do send it.",
 		needs:       []string{"rabbitmq4", "kafka4", "postgres"},
 		commands:    []string{"test -C test/console -run ^$ -benchtime 1x -timeout 0 -bench QueueStates"},

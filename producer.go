@@ -26,7 +26,8 @@ type ProducerConfig struct {
 	// Exchange is an exchange, a stream or a topic. Each queue that subscribes there gets the message.
 	Exchange string
 
-	// Queue is the only queue that gets the message, named as in [ConsumerConfig].
+	// Queue is the only queue that gets the message, named as in [ConsumerConfig]. Kafka is an exception until a consumer
+	// of Holdfast has read the queue: the message may then go to the queue's topic, where all groups get it.
 	Queue string
 
 	// Declare creates the Exchange or the Queue if it is missing.

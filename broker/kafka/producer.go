@@ -27,10 +27,11 @@ const (
 // producer publishes records, confirmed by all replicas in sync.
 //
 // A broker refuses a whole batch for its size, and the client then fails the records behind it too. So all of them are
-// sent again one at a time, by clients that allow a larger batch (singles). Later records can overtake them.
+// sent again one at a time, by clients that allow a larger batch (singles). So is a record that fits no batch.
 type producer struct {
 	timeout time.Duration // for one try to publish a record
-	batched *kgo.Client   // takes every record first
+	batched *kgo.Client   // takes most records
+	order   *keyOrder     // decides when a record is sent alone
 
 	singleMu sync.Mutex    // held while one is in use, so that no two records share a batch
 	singles  []*kgo.Client // one for each codec, in the order in which they are tried
@@ -50,6 +51,7 @@ func newProducer(c *cluster) (*producer, error) {
 		return nil, err
 	}
 	p := &producer{timeout: c.conf.CallTimeout, batched: batched, purges: map[string]purge{}}
+	p.order = &keyOrder{sendBatched: p.sendAfterWaiting, sendAlone: p.sendAloneAndReport, keys: map[topicKey]*keyRecords{}}
 	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression().WithLevel(gzip.BestCompression), kgo.ZstdCompression()} {
 		single, err := newProducerClient(c, maxRecord, codec)
 		if err != nil {
@@ -95,17 +97,37 @@ func (p *producer) sendTogether(records []outgoingRecord) {
 		}
 	}
 	for _, out := range records {
-		// The client writes to the record that it gets, so it gets a copy, and the original can be sent again.
-		p.batched.Produce(ctx, new(*out.record), func(_ *kgo.Record, err error) {
+		if p.order.holdBack(out) {
 			countAnswer()
-			if err == nil {
-				out.done(nil)
-				return
-			}
-			// afterFailure may block, which the client's callback must not.
-			go func() { out.done(publishResult(out.record.Topic, p.afterFailure(out.record, began, err))) }()
-		})
+			continue
+		}
+		p.sendBatched(ctx, began, out, countAnswer)
 	}
+}
+
+// sendAfterWaiting sends a record that has waited for an earlier one of its key. Its timeout begins now.
+func (p *producer) sendAfterWaiting(out outgoingRecord) {
+	ctx, cancel := context.WithTimeout(context.Background(), p.timeout)
+	p.sendBatched(ctx, time.Now(), out, cancel)
+}
+
+// sendBatched gives out to the batching client, and calls onAnswer once that needs ctx no longer.
+func (p *producer) sendBatched(ctx context.Context, began time.Time, out outgoingRecord, onAnswer func()) {
+	// The client writes to the record that it gets, so it gets a copy, and the original can be sent again.
+	p.batched.Produce(ctx, new(*out.record), func(_ *kgo.Record, err error) {
+		onAnswer()
+		if isTooLarge(err) {
+			p.order.refused(out)
+			return
+		}
+		p.order.answered(out)
+		if err == nil {
+			out.done(nil)
+			return
+		}
+		// afterFailure may block, which the client's callback must not.
+		go func() { out.done(publishResult(out.record.Topic, p.afterFailure(out.record, began, err))) }()
+	})
 }
 
 // sendAndWait sends r, and returns its outcome. If ctx ends first, the outcome is unknown.
@@ -143,16 +165,12 @@ func (p *producer) sendAll(records []*kgo.Record) (err error) {
 	return err
 }
 
-// afterFailure returns the final outcome of a record that was sent at began, and whose batch has failed with err. If
-// the batch was too large, it sends the record again by itself.
+// afterFailure returns the final outcome of a record that was sent at began, and whose batch has failed with err.
 //
 // The client remembers that a topic is missing or forbidden, and the id of a deleted one, so after such an error
 // afterFailure makes it forget (purge) the topic. A purge fails the topic's other records with an error of the client's
 // own. Those records get the error that led to the purge instead.
 func (p *producer) afterFailure(r *kgo.Record, began time.Time, err error) error {
-	if isTooLarge(err) {
-		return p.sendAlone(*r)
-	}
 	p.purgeMu.Lock()
 	defer p.purgeMu.Unlock()
 	last := p.purges[r.Topic]
@@ -174,6 +192,12 @@ func (p *producer) afterFailure(r *kgo.Record, began time.Time, err error) error
 type purge struct {
 	ended time.Time
 	cause error
+}
+
+// sendAloneAndReport is sendAlone for a record whose sender waits for the outcome.
+func (p *producer) sendAloneAndReport(out outgoingRecord) {
+	err := p.sendAlone(*out.record)
+	out.done(publishResult(out.record.Topic, err))
 }
 
 // sendAlone sends r in a batch of its own, and tries each codec until r fits.

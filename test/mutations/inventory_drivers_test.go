@@ -45,7 +45,7 @@ var driverInventory = inventory{
 		"broker/kafka/delivery.go delivery.acknowledge":                          "kafka-ack-after-refusal",
 		"broker/kafka/drain.go drainReader.Remove":                               "drain-removes-unstored",
 		"broker/kafka/hold.go delivery.endHold":                                  "kafka-hold-ends-without-copy",
-		"broker/kafka/producer.go producer.sendTogether":                         "kafka-unknown-is-stored",
+		"broker/kafka/producer.go producer.sendBatched":                          "kafka-unknown-is-stored",
 		"broker/kafka/producer.go producer.sendAlone":                            "kafka-too-large-is-stored",
 		"broker/kafka/producer.go producer.beginSend":                            "kafka-interrupted-is-stored",
 		"broker/kafka/producer.go producer.sendAndWait":                          "kafka-unknown-is-stored",

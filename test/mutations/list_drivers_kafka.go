@@ -189,8 +189,8 @@ var kafkaMutations = []mutation{
 		name: "kafka-too-large-is-stored", part: kafka,
 		harm: "It takes a record for stored that is too large even alone.",
 		file: "broker/kafka/producer.go",
-		from: "return p.sendAlone(*r)",
-		to:   "_ = p.sendAlone(*r); return nil",
+		from: "err := p.sendAlone(*out.record)",
+		to:   "err := p.sendAlone(*out.record); err = nil",
 		pkg:  "test/kafka", test: "TestNoLoss_of_a_letter_that_is_too_large_for_its_target/kafka4",
 	},
 	{

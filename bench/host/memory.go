@@ -13,8 +13,9 @@ func Resident(pid int) (float64, error) { return memoryField(pid, "VmRSS") }
 // PeakResident returns the most KiB that a process has had resident.
 func PeakResident(pid int) (float64, error) { return memoryField(pid, "VmHWM") }
 
-// ResidentFiles returns the resident KiB that are pages of files. Processes share them, and the kernel can drop them.
-func ResidentFiles(pid int) (float64, error) { return memoryField(pid, "RssFile") }
+// ResidentData returns the resident KiB of a process's heap and stacks. It leaves out program code, which processes share
+// and the kernel can drop.
+func ResidentData(pid int) (float64, error) { return memoryField(pid, "RssAnon") }
 
 func memoryField(pid int, name string) (float64, error) {
 	file := fmt.Sprintf("/proc/%d/status", pid)

@@ -116,13 +116,13 @@ func (p packageContest) measure(b *testbed) ([]figure.Row, error) {
 		return nil, err
 	}
 	childPID, childErr := childOf(int(ourPID.Load()))
-	ours, ourErr := peakOf(int(ourPID.Load()), childPID)
-	peer, peerErr := peakOf(int(peerPID.Load()))
-	name := " / that of " + p.peer + " plus 60 MiB"
+	ours, ourErr := memoryOf(int(ourPID.Load()), childPID)
+	peer, peerErr := memoryOf(int(peerPID.Load()))
 	return []figure.Row{
 		r.row(onDefaults, "holdfast-mq / "+p.peer, 0, 1).Least(p.target),
-		figure.Once(p.language+": peak memory of both processes"+name, "MiB", ours.all, peer.all+maxExtraMiB).Most(1).In(onDefaults),
-		figure.Once(p.language+": that peak without pages of files / that of "+p.peer, "MiB", ours.private, peer.private).In(onDefaults),
+		figure.Once(p.language+": peak memory of the program and the sidecar / that of "+p.peer, "MiB", ours.peak, peer.peak).In(onDefaults),
+		figure.Once(p.language+": their memory for data alone, at the end / that of "+p.peer, "MiB", ours.data, peer.data).In(onDefaults),
+		figure.Once(p.language+": peak memory beyond that of "+p.peer+" / the target", "MiB", ours.peak-peer.peak, maxExtraMiB).Most(1).In(onDefaults),
 		r.noise(),
 	}, errors.Join(childErr, ourErr, peerErr)
 }
@@ -135,18 +135,23 @@ func childOf(pid int) (int, error) {
 	return strconv.Atoi(text)
 }
 
-// peakMemory is in MiB.
-type peakMemory struct{ all, private float64 }
+// memoryUse is in MiB.
+type memoryUse struct {
+	peak float64 // the most that was ever resident, with program code
+	data float64 // what heaps and stacks hold now
+}
 
-func peakOf(pids ...int) (sum peakMemory, _ error) {
+// memoryOf adds up the memory of some processes. It reads the data directly, and not as the peak less the program code,
+// because the kernel may have dropped some code since the peak, which would then count as data.
+func memoryOf(pids ...int) (sum memoryUse, _ error) {
 	for _, pid := range pids {
 		peak, peakErr := host.PeakResident(pid)
-		files, filesErr := host.ResidentFiles(pid)
-		if err := errors.Join(peakErr, filesErr); err != nil {
+		data, dataErr := host.ResidentData(pid)
+		if err := errors.Join(peakErr, dataErr); err != nil {
 			return sum, err
 		}
-		sum.all += peak / 1024
-		sum.private += (peak - files) / 1024
+		sum.peak += peak / 1024
+		sum.data += data / 1024
 	}
 	return sum, nil
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxRoundBytes keeps a round (see queuePipeline) within one of Kafka's record batches. If Kafka refuses a batch as
-	// too large, its records are sent again in any order.
+	// too large, its records are sent again, and those of a second batch could overtake them.
 	maxRoundBytes = 512 << 10
 
 	// pipelineIdleTime is how long a pipeline without messages keeps its publishSession. It is short, because a

@@ -35,7 +35,8 @@ type cluster struct {
 	client *kgo.Client // for these requests; each consumer session has a client of its own
 	admin  *kadm.Client
 
-	readers *readerIndex // which groups read each topic
+	readers     *readerIndex // which groups read each topic
+	batchLimits batchLimits
 
 	// Declaring a queue commits its group's first offsets, and a group without offsets is normally refused. declared
 	// is the set of queues (of type source) that may start without: this process could not commit theirs because the

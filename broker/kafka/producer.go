@@ -17,9 +17,6 @@ const (
 	// partitionByKey as a record's partition leaves the choice to [Config].Partitioner.
 	partitionByKey = -1
 
-	// maxBatch is the most bytes of a batch. It is just below a topic's default max.message.bytes, about 1 MiB.
-	maxBatch = 1_000_000
-
 	// maxRecord is the largest record before compression. A broker reads no request above 100 MiB by default.
 	maxRecord = 96 << 20
 )
@@ -46,14 +43,19 @@ type producer struct {
 // newProducer prefers gzip, the only codec that KafkaJS reads without a plug-in. zstd is the last resort for a record
 // that does not fit its topic otherwise.
 func newProducer(c *cluster) (*producer, error) {
-	batched, err := newProducerClient(c, maxBatch, kgo.GzipCompression().WithLevel(gzip.BestSpeed))
+	batched, err := newProducerClient(c, c.batchLimits.of, kgo.GzipCompression().WithLevel(gzip.BestSpeed))
 	if err != nil {
 		return nil, err
 	}
 	p := &producer{timeout: c.conf.CallTimeout, batched: batched, purges: map[string]purge{}}
-	p.order = &keyOrder{sendBatched: p.sendAfterWaiting, sendAlone: p.sendAloneAndReport, keys: map[topicKey]*keyRecords{}}
+	p.order = &keyOrder{
+		batchLimit:  c.batchLimits.of,
+		sendBatched: p.sendAfterWaiting,
+		sendAlone:   p.sendAloneAndReport,
+		keys:        map[topicKey]*keyRecords{},
+	}
 	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression().WithLevel(gzip.BestCompression), kgo.ZstdCompression()} {
-		single, err := newProducerClient(c, maxRecord, codec)
+		single, err := newProducerClient(c, func(string) int32 { return maxRecord }, codec)
 		if err != nil {
 			p.close()
 			return nil, err
@@ -65,9 +67,9 @@ func newProducer(c *cluster) (*producer, error) {
 
 // newProducerClient returns a client that sends without waiting to fill a batch. It lets a timeout fail even a record
 // that is in flight. By default the client would wait for that record's outcome, however long an outage lasts.
-func newProducerClient(c *cluster, batchBytes int32, codec kgo.CompressionCodec) (*kgo.Client, error) {
+func newProducerClient(c *cluster, batchBytes func(topic string) int32, codec kgo.CompressionCodec) (*kgo.Client, error) {
 	return c.newClient(
-		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(batchBytes), kgo.AllowIdempotentProduceCancellation(),
+		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytesFn(batchBytes), kgo.AllowIdempotentProduceCancellation(),
 		kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(partitioner(c.conf.Partitioner)),
 	)
 }

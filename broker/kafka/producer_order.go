@@ -10,17 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// maxBatchedRecord is the largest record that travels in a batch. It leaves room for the batch's own header.
-const maxBatchedRecord = maxBatch - 1000
-
-func needsOwnBatch(r *kgo.Record) bool { return recordSize(r) > maxBatchedRecord }
+// batchHeaderRoom is the bytes that a batch needs beside its records, rounded up.
+const batchHeaderRoom = 100
 
 // keyOrder makes a record that is sent alone wait for the earlier records of its key, and makes the later ones wait
 // for it. Records with other keys do not wait.
 //
 // It learns of a refusal from the client's callback. So a record that reaches the client in the moment between a
-// refusal and that callback can still overtake the refused ones. Only a topic that takes less than maxBatch refuses.
+// refusal and that callback can still overtake the refused ones. A topic only refuses a batch if its limit is lower
+// than [batchLimits] knows.
 type keyOrder struct {
+	batchLimit  func(topic string) int32
 	sendBatched func(outgoingRecord) // must lead to a call of answered or refused
 	sendAlone   func(outgoingRecord) // returns once the record has its outcome
 
@@ -28,10 +28,25 @@ type keyOrder struct {
 	keys map[topicKey]*keyRecords // only the keys that have records without an outcome
 }
 
-// topicKey is a record's key in one topic. Records without a key share the empty one.
-type topicKey struct{ topic, key string }
+// topicKey names the records that must stay in order. Records without a key share the empty one.
+type topicKey struct {
+	topic     string
+	partition int32
+	key       string
+}
 
-func topicKeyOf(r *kgo.Record) topicKey { return topicKey{r.Topic, string(r.Key)} }
+// topicKeyOf treats all records that name the same partition as one key. Their own keys do not show which of them
+// belong together, because each record in Holdfast's own topics has a random key.
+func topicKeyOf(r *kgo.Record) topicKey {
+	if r.Partition != partitionByKey {
+		return topicKey{topic: r.Topic, partition: r.Partition}
+	}
+	return topicKey{topic: r.Topic, partition: partitionByKey, key: string(r.Key)}
+}
+
+func (o *keyOrder) needsOwnBatch(r *kgo.Record) bool {
+	return recordSize(r)+batchHeaderRoom > int(o.batchLimit(r.Topic))
+}
 
 // keyRecords are the records of one key that have no outcome yet.
 type keyRecords struct {
@@ -54,7 +69,7 @@ func (o *keyOrder) holdBack(out outgoingRecord) bool {
 		records = &keyRecords{}
 		o.keys[key] = records
 	}
-	if !records.sending && !records.hasBacklog() && !needsOwnBatch(out.record) {
+	if !records.sending && !records.hasBacklog() && !o.needsOwnBatch(out.record) {
 		records.inBatches++
 		return false
 	}
@@ -114,7 +129,7 @@ func (o *keyOrder) sendBacklog(key topicKey, records *keyRecords) {
 func (o *keyOrder) takeNext(key topicKey, records *keyRecords) (outgoingRecord, func(outgoingRecord)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	nextFitsBatch := len(records.refused) == 0 && len(records.waiting) > 0 && !needsOwnBatch(records.waiting[0].record)
+	nextFitsBatch := len(records.refused) == 0 && len(records.waiting) > 0 && !o.needsOwnBatch(records.waiting[0].record)
 	switch {
 	case nextFitsBatch:
 		records.inBatches++

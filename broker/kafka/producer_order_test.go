@@ -19,6 +19,7 @@ func inOrderScene(t *testing.T, test func(s orderScene)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := orderScene{T: t, sent: make(chan string, 100)}
 		s.order = &keyOrder{
+			batchLimit:  new(batchLimits).of,
 			sendBatched: func(out outgoingRecord) { s.sent <- nameOfRecord(out) },
 			sendAlone:   func(out outgoingRecord) { s.sent <- nameOfRecord(out) + " alone" },
 			keys:        map[topicKey]*keyRecords{},
@@ -34,7 +35,7 @@ func inOrderScene(t *testing.T, test func(s orderScene)) {
 // send sends a record as the producer does. The first letter of name is its key.
 func (s orderScene) send(name string, size int) outgoingRecord {
 	header := kgo.RecordHeader{Key: name}
-	out := outgoingRecord{record: &kgo.Record{Key: []byte(name[:1]), Value: make([]byte, size), Headers: []kgo.RecordHeader{header}}}
+	out := outgoingRecord{record: &kgo.Record{Partition: partitionByKey, Key: []byte(name[:1]), Value: make([]byte, size), Headers: []kgo.RecordHeader{header}}}
 	if !s.order.holdBack(out) {
 		s.order.sendBatched(out)
 	}

@@ -176,7 +176,11 @@ func (c *cluster) findDestination(ctx context.Context, topic string) (destinatio
 	}
 	info, err := c.describeTopic(ctx, topic)
 	// If the topic is hidden from this user, checkGranted fails too, and its error also says what to grant.
-	return destination{topicInfo: info, kind: c.names.kindOf(topic)}, cmp.Or(info.checkGranted(kmsg.ACLOperationWrite), err)
+	err = cmp.Or(info.checkGranted(kmsg.ACLOperationWrite), err)
+	if err == nil {
+		c.learnBatchLimit(ctx, info)
+	}
+	return destination{topicInfo: info, kind: c.names.kindOf(topic)}, err
 }
 
 // topicForGroup returns the topic that takes the records for a queue. It chooses the source topic, which reaches every

@@ -39,8 +39,8 @@ var reasons = []reason{
 	{"publishing", "^JetStream", "Most of the gap is processor time to copy, encode and route each message. Holdfast also asks once for each batch whether the queue's consumer still exists, and sends three more headers."},
 	{"publishing", "^Kafka", "Most of the gap is processor time to copy each message and wrap it for the queue's retry topic. A smaller part is compression: Holdfast uses gzip, because KafkaJS cannot read franz-go's faster snappy without a plugin."},
 
-	{"packages", "without pages of files", secondProcess},
-	{"packages", "peak memory of both", "Most of the difference is the sidecar's program code, which processes share and the kernel can drop."},
+	{"packages", "memory for data alone", secondProcess},
+	{"packages", "peak memory", "Much of the difference is the sidecar's program code, which processes share and the kernel can drop."},
 	{"packages", "publishing, 64", "Each message also passes through the sidecar, which shares the cores with the program and the broker."},
 	{"packages", "publishing, 1 at", "Each message and its confirm pass through the sidecar, which adds to the round trip."},
 

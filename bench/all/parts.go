@@ -56,7 +56,9 @@ var parts = []part{
 	{
 		Name: "publishing", Title: "Publishing to a queue",
 		About: "Holdfast's `PublishBatch` and the broker's own client each send batches of 100 messages of 256 bytes with one ordering key, at a round trip of 2 ms. " +
-			"Each side waits for the broker to confirm a batch before it sends the next.",
+			"Each side waits for the broker to confirm a batch before it sends the next. " +
+			"Holdfast needs more processor time than the clients do, so it falls further behind on a slower machine. " +
+			"In two later runs on this machine, the clients themselves were slower by a fifth to two fifths, and the ratios for Kafka and JetStream were 0.74 to 0.78.",
 		needs:    []string{"rabbitmq4", "kafka4"},
 		commands: []string{"run -C bench/network . -publishing"},
 	},
@@ -65,7 +67,8 @@ var parts = []part{
 		About: "Both packages are called holdfast-mq. They start Holdfast as a second process, the sidecar, which talks to the broker for them. " +
 			"An async handler waits for 10 ms, with 64 messages at once, on RabbitMQ at a round trip of 2 ms. " +
 			"The peers limit their concurrency by a prefetch of 64. Holdfast keeps its default prefetch, which is then 128, so its handlers do not wait for a round trip between messages. That alone explains a ratio of up to 1.2. " +
-			"Publishers wait for the broker's confirmation of each message.",
+			"Publishers wait for the broker's confirmation of each message. " +
+			"These ratios change much with the speed of the machine. In four runs on two days, the ratio to FastStream's rate was between 1.3 and 2.6, and that of Node's publishing, 64 at a time, between 0.6 and 0.9.",
 		needs:       []string{"rabbitmq4"},
 		commands:    []string{"run -C bench/network . -packages"},
 		withoutPeer: `with / |the target`,

@@ -3,7 +3,7 @@ package senders
 import (
 	"context"
 	"errors"
-	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,8 +25,13 @@ import (
 // routingKey is also a subject of each JetStream queue.
 const routingKey = "orders.paid"
 
-// countedRoundTrip is long enough for a busy machine to send a batch before its first answer arrives.
-const countedRoundTrip = 30 * time.Millisecond
+const (
+	// shortRoundTrip is the delay with which a link starts.
+	shortRoundTrip = 2 * time.Millisecond
+
+	// countedRoundTrip is long enough for a busy machine to send a batch before its first answer arrives.
+	countedRoundTrip = 30 * time.Millisecond
+)
 
 // distantQueue is a queue that producers reach through a proxy.
 type distantQueue struct {
@@ -58,7 +63,7 @@ func onEachBroker(t *testing.T, test func(t *testing.T, q *distantQueue)) {
 }
 
 func newDistantQueue(t *testing.T, queue Queue) *distantQueue {
-	q := &distantQueue{Queue: queue, t: t, link: netfault.NewLink(2 * time.Millisecond)}
+	q := &distantQueue{Queue: queue, t: t, link: netfault.NewLink(shortRoundTrip)}
 	var err error
 	q.proxy, q.proxyURL, err = q.link.Before(q.setting("HOLDFAST_BROKER"))
 	must(t, err)
@@ -117,38 +122,22 @@ func (q *distantQueue) consume(url string, cfg holdfast.ConsumerConfig) {
 	testenv.Eventually(q.t, patience, "the consumer is attached", func() bool { return c.Health().State == holdfast.StateAttached })
 }
 
-// checkRoundTrips takes the best of several runs, because a link's count is an upper bound, and a driver renews its
-// lookups each second. A lookup for each message would be in every run.
-func (q *distantQueue) checkRoundTrips(what string, limit float64, run func() (messages int)) {
-	best := math.Inf(1)
-	for try := 0; try < 8 && best > limit; try++ {
-		before := q.link.RoundTrips()
-		messages := run()
-		best = min(best, float64(q.link.RoundTrips()-before)/float64(messages))
-	}
-	q.t.Logf("%s: %.2f round trips for each message", what, best)
-	if best > limit {
-		q.t.Errorf("%s: that is more than %v", what, limit)
-	}
-}
-
 func TestRoundTripsOfAProducer(t *testing.T) {
+	followedBody := make([]byte, followedBodySize)
+	_, err := rand.NewChaCha8([32]byte{}).Read(followedBody)
+	must(t, err)
 	onEachBroker(t, func(t *testing.T, q *distantQueue) {
-		q.link.SetRoundTrip(countedRoundTrip)
 		count := func(way string, cfg holdfast.ProducerConfig, key, orderingKey string) {
 			p := q.producer(cfg)
-			batch := slices.Repeat([]*holdfast.Message{{Body: []byte("order"), OrderingKey: orderingKey}}, 100)
-			must(t, p.Publish(t.Context(), key, batch[0]))
-			q.checkRoundTrips(way+", alone", 1, func() int {
-				few := batch[:3] // A run must fit between two renewals of the lookups, on a busy machine too.
-				for _, m := range few {
-					must(t, p.Publish(t.Context(), key, m))
+			followed := &holdfast.Message{Body: followedBody, OrderingKey: orderingKey}
+			q.checkOneRoundTripEach(way+", alone", messagesOneByOne, func() {
+				for range messagesOneByOne {
+					must(t, p.Publish(t.Context(), key, followed))
 				}
-				return len(few)
 			})
-			q.checkRoundTrips(way+", in a batch", 0.1, func() int {
+			batch := slices.Repeat([]*holdfast.Message{{Body: []byte("order"), OrderingKey: orderingKey}}, 100)
+			q.checkSharedRoundTrips(way+", in a batch", len(batch), func() {
 				must(t, errors.Join(p.PublishBatch(t.Context(), key, batch)...))
-				return len(batch)
 			})
 		}
 		toQueue := holdfast.ProducerConfig{Queue: q.Name}

@@ -67,34 +67,22 @@ func TestRoundTripsOfAProgram(t *testing.T) {
 				c.Fatal("the program has ended")
 			}
 		}
-		publish(1)
-		q.link.SetRoundTrip(countedRoundTrip)
-		q.checkRoundTrips("alone", 1.2, func() int {
-			for range 10 {
+		q.checkOneRoundTripEach("alone", messagesOneByOne, func() {
+			for range messagesOneByOne {
 				publish(1)
 			}
-			return 10
 		})
-		q.checkRoundTrips("100 at once", 0.1, func() int {
-			publish(100)
-			return 100
-		})
+		q.checkSharedRoundTrips("100 at once", 100, func() { publish(100) })
 	})
 }
 
 // A handler's messages go one after the other, because a failure must stop the later ones.
 func TestRoundTripsOfAHandler(t *testing.T) {
+	const messages = 400 // as many as the scripts' handlers publish
 	inEachLanguage(t, func(c *cell, q *distantQueue, interpreter string, args []string) {
-		q.link.SetRoundTrip(countedRoundTrip)
-		c.start(interpreter, append(args, q.Input())...)
-		testenv.Eventually(c, patience, "the first message arrives", c.hasArrived)
-		defer q.link.SetRoundTrip(0)
-		q.checkRoundTrips("from a handler", 1.2, func() (messages int) {
-			testenv.Eventually(c, patience, "more messages arrive", func() bool {
-				messages += len(q.Read())
-				return messages >= 20
-			})
-			return messages
+		q.checkOneRoundTripEach("from a handler", messages, func() {
+			c.start(interpreter, append(args, q.Input())...)
+			q.awaitMessages(messages)
 		})
 	})
 }
@@ -108,15 +96,6 @@ func (q *distantQueue) awaitMessages(total int) {
 		}
 		return arrived >= total
 	})
-}
-
-// checkAllRoundTrips counts from the first connect.
-func (q *distantQueue) checkAllRoundTrips(messages int, limit float64) {
-	trips := q.link.RoundTrips()
-	q.t.Logf("%d round trips for %d messages", trips, messages)
-	if float64(trips) > limit*float64(messages) {
-		q.t.Errorf("that is more than %v for each", limit)
-	}
 }
 
 func TestRoundTripsOfTheRelay(t *testing.T) {

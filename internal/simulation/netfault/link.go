@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 )
@@ -25,6 +26,9 @@ type Link struct {
 	mu        sync.Mutex
 	roundTrip time.Duration
 	arrived   [2]int // by Direction: the highest number of a round trip that has reached that end
+
+	followedSize  int   // the fewest bytes of a request that is followed; 0 follows none
+	followedTrips []int // the number of the round trip of each such request
 }
 
 // NewLink returns a link with that round trip.
@@ -44,6 +48,23 @@ func (l *Link) RoundTrips() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.arrived[ToClient]
+}
+
+// Follow starts to note the round trip of each request that has at least size bytes. If only its messages are that
+// large, a test can tell what each has cost, without the cost of what the client does on a timer. The link goes by size
+// because a client may compress what it sends. Follow discards the notes of an earlier call.
+func (l *Link) Follow(size int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.followedSize = size
+	l.followedTrips = nil
+}
+
+// Followed returns what [Link.Follow] has noted: the numbers of the round trips, in the order of the requests.
+func (l *Link) Followed() []int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.followedTrips)
 }
 
 // Before puts the link in front of a server. It starts a proxy that reaches the server over the link, and returns
@@ -100,6 +121,9 @@ func (l *Link) depart(d Direction, data []byte) chunk {
 	c := chunk{data: data, due: time.Now().Add(l.roundTrip / 2)}
 	if d == ToServer {
 		c.trip = l.arrived[ToClient] + 1 // a request begins the next round trip
+		if l.followedSize > 0 && len(data) >= l.followedSize {
+			l.followedTrips = append(l.followedTrips, c.trip)
+		}
 	} else {
 		c.trip = l.arrived[ToServer] // an answer belongs to the latest request
 	}

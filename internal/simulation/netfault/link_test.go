@@ -3,6 +3,7 @@ package netfault
 import (
 	"io"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,12 +13,8 @@ func TestLinkCountsRequestsInFlightTogetherOnce(t *testing.T) {
 	for together, want := range map[int]int{1: 12, 4: 3, 12: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			l := NewLink(time.Second)
-			client, near := net.Pipe()
-			far, server := net.Pipe()
+			client := connectToEchoServer(l)
 			defer client.Close()
-			go l.carry(far, near, ToServer)
-			go l.carry(near, far, ToClient)
-			go func() { _, _ = io.Copy(server, server) }()
 			began := time.Now()
 			for range 12 / together {
 				for range together {
@@ -34,4 +31,38 @@ func TestLinkCountsRequestsInFlightTogetherOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLinkNotesTheRoundTripsOfTheFollowedRequests(t *testing.T) {
+	l := NewLink(0)
+	client := connectToEchoServer(l)
+	defer client.Close()
+	ask := func(requests ...string) {
+		for _, request := range requests {
+			if _, err := io.WriteString(client, request); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.ReadFull(client, make([]byte, len(request))); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	l.Follow(len("lookup"))
+	ask("lookup")
+
+	l.Follow(len("order 1"))
+	ask("order 1", "order 2", "lookup", "order 3")
+
+	if got, want := l.Followed(), []int{2, 3, 5}; !slices.Equal(got, want) {
+		t.Errorf("the orders took the round trips %v, want %v", got, want)
+	}
+}
+
+func connectToEchoServer(l *Link) net.Conn {
+	client, near := net.Pipe()
+	far, server := net.Pipe()
+	go l.carry(far, near, ToServer)
+	go l.carry(near, far, ToClient)
+	go func() { _, _ = io.Copy(server, server) }()
+	return client
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -21,8 +22,24 @@ func (c *cell) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// missedDeadline matches what the command queue prints instead of its counts if they take longer than 14 seconds.
+var missedDeadline = regexp.MustCompile(`the broker did not answer (all requests )?within `)
+
+// try runs a command, and returns all that it prints.
+//
+// All stories run at once, so a busy machine can make the command queue miss its deadline. That is no wrong answer, so
+// try asks again, as a person would. It gives up after a few runs, so that a command that always hangs fails its test.
 func (c *cell) try(args ...string) (out string, code int) {
-	return testenv.CLI{T: c, Patience: patience, Command: c.command}.Try(args...)
+	const maxRuns = 3
+	cli := testenv.CLI{T: c, Patience: patience, Command: c.command}
+	for range maxRuns {
+		out, code = cli.Try(args...)
+		if args[0] != "queue" || !missedDeadline.MatchString(out) {
+			break
+		}
+		c.Logf("holdfast %s has missed its deadline:\n%s", strings.Join(args, " "), out)
+	}
+	return out, code
 }
 
 // holdfast returns all that a command prints. It must succeed.

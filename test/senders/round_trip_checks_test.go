@@ -17,7 +17,7 @@ const (
 // checkOneRoundTripEach checks that a message costs one round trip if its sender waits for each confirm. publish must
 // send that many messages of followedBodySize, one after the other, and return once they are stored.
 //
-// A driver renews its lookups each second, which takes up to six round trips. An average would therefore rise on a
+// A driver renews its lookups each second, which takes several round trips. An average would therefore rise on a
 // slow machine, where fewer messages share that cost. So the check looks for a series of messages with no other
 // round trip between them. There is none if the driver makes a lookup for each message.
 func (q *distantQueue) checkOneRoundTripEach(what string, messages int, publish func()) {

@@ -65,13 +65,20 @@ func (c *cell) checkCommands(want number) {
 		want.FailedAtMost = true
 	}
 	if c.hasStore || c.hasServe {
-		c.poll("queue has the number", func() (string, bool) {
-			out, _ := c.try("queue", c.Source, "--output=json")
-			got, found := numberInLines(out)
-			return out, found && got == want
-		})
+		c.awaitNumberOfQueueCommand(want)
 	}
 	c.checkCommand("queue", want)
+}
+
+// awaitNumberOfQueueCommand repeats the command queue until it has the number. With a store, that command asks no
+// broker, and prints the last count that serve has stored.
+func (c *cell) awaitNumberOfQueueCommand(want number) {
+	c.Helper()
+	c.poll("queue has the number", func() (string, bool) {
+		out, _ := c.try("queue", c.Source, "--output=json")
+		got, found := numberInLines(out)
+		return out, found && got == want
+	})
 }
 
 func (c *cell) checkCommand(verb string, want number) {

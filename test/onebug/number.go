@@ -48,11 +48,16 @@ var (
 // checkDoubt fails if a text gives the all-clear too early, or keeps silent about a hidden hold.
 func (c *cell) checkDoubt(what, text string, want number) {
 	c.Helper()
-	if want.Failed != 0 && allClear.MatchString(text) {
-		c.Errorf("%s says %q:\n%s", what, allClear.FindString(text), text)
-	}
+	c.checkNoFalseAllClear(what, text, want)
 	if uncountedHold.MatchString(text) != c.HidesHold {
 		c.Errorf("%s must say that held messages were not counted if, and only if, the broker hides them:\n%s", what, text)
+	}
+}
+
+func (c *cell) checkNoFalseAllClear(what, text string, want number) {
+	c.Helper()
+	if want.Failed != 0 && allClear.MatchString(text) {
+		c.Errorf("%s says %q:\n%s", what, allClear.FindString(text), text)
 	}
 }
 

@@ -137,11 +137,26 @@ func (s *server) checkPages(want number) {
 		s.awaitText("", numberPattern(" ", want, " failed"))
 	}
 	for _, path := range []string{"", s.queuePage(), "outages"} {
-		s.checkDoubt("/"+path, s.get(path).text(), want)
+		s.checkDoubtOfPage(path, want)
 	}
 	if want.Failed > 0 && !s.HidesHold && !s.BillsReads {
 		s.awaitText(s.queuePage(), regexp.MustCompile(regexp.QuoteMeta(errBug.Error())))
 	}
+}
+
+// checkDoubtOfPage is [cell.checkDoubt] for a page. If the broker was too slow for the last count of the held messages,
+// a page rightly says so until the next count, so it is reloaded. No load may give a false all-clear.
+func (s *server) checkDoubtOfPage(path string, want number) {
+	s.Helper()
+	if s.HidesHold {
+		s.checkDoubt("/"+path, s.get(path).text(), want)
+		return
+	}
+	s.poll("/"+path+" has a count of the held messages", func() (string, bool) {
+		text := s.get(path).text()
+		s.checkNoFalseAllClear("/"+path, text, want)
+		return text, !uncountedHold.MatchString(text)
+	})
 }
 
 // replayByButton begins on the queue's page, and changes no option.

@@ -95,7 +95,12 @@ var stories = map[string]func(*cell){
 		c.checkCommands(c.leftAfterReplay())
 	},
 	"store/serve": func(c *cell) {
-		c.stageBugInStore().stop() // its first alarm may come before its first count, so only the next serve has a webhook
+		// An alarm is sent once, with the count that serve has stored by then. That count may be missing, or only a bound
+		// if the broker was slow. The pages do not show this, because they count for themselves. So a first serve runs
+		// until it has stored the exact number, and only the next one has a webhook.
+		first := c.stageBugInStore()
+		c.awaitNumberOfQueueCommand(c.withoutReading(c.failed()))
+		first.stop()
 		alarms := c.startWebhook()
 		serve := c.startServe("--webhook", alarms.url)
 		alarms.check(c.failed())

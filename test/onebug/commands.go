@@ -85,7 +85,7 @@ func (c *cell) checkCommand(verb string, want number) {
 	c.Helper()
 	text := c.holdfast(verb, c.Source)
 	if !numberPattern(": ", want, " failed").MatchString(strings.Join(strings.Fields(text), " ")) {
-		c.Errorf("%s does not say %s failed", verb, want.FailedText())
+		c.Errorf("%s does not say %s failed:\n%s", verb, want.FailedText(), text)
 	}
 	c.checkDoubt(verb, text, want)
 	if strings.Contains(text, "held: "+errPostponed.Error()) {

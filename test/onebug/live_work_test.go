@@ -12,7 +12,7 @@ import (
 // The stream orders_failed is named like a dead-letter queue, but it has healthy events beside one letter.
 func TestLiveWorkIsNotCountedAsFailed(t *testing.T) {
 	t.Parallel()
-	c := &cell{T: t, Queue: newJetStreamQueue(t), dir: t.TempDir()}
+	c := newCell(t, newJetStreamQueue(t))
 	conn, err := nats.Connect(c.Broker, nats.Timeout(patience))
 	must(t, err)
 	t.Cleanup(conn.Close)

@@ -58,7 +58,6 @@ func rollBackWithoutStore(c *cell) {
 func buttonFor(n int64) *regexp.Regexp { return regexp.MustCompile(fmt.Sprintf(`Replay %d…`, n)) }
 
 func (c *cell) startBadRelease() {
-	c.sent = map[fate][]string{}
 	c.service = &service{processed: map[string]int{}}
 	c.deploy(holdfast.ConsumerConfig{Release: badRelease, Handler: func(context.Context, *holdfast.Message) error {
 		return holdfast.Malformed(errors.New("HTTP 422: unknown schema version"))

@@ -104,7 +104,7 @@ func (w *webhook) check(want number) {
 	want = w.withoutReading(want)
 	for text := range strings.Lines(texts) {
 		if !numberPattern("The queue has ", want, " failed messages").MatchString(text) {
-			w.Errorf("an alarm does not say %s", want.FailedMessages())
+			w.Errorf("an alarm does not say %s:\n%s", want.FailedMessages(), text)
 		}
 		w.checkDoubt("an alarm", text, want)
 	}

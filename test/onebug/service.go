@@ -117,7 +117,6 @@ func (c *cell) send(by func(body string), f fate, n int) {
 
 // stageHolds leaves failed messages in every place but the parked queue. No two sums of places are equal.
 func (c *cell) stageHolds() {
-	c.sent = map[fate][]string{}
 	c.send(c.DeadLetter, deadLettered, 2)
 	c.startService()
 	c.send(c.Publish, good, 3)

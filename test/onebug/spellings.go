@@ -19,7 +19,7 @@ func RunSpellings(t *testing.T, newQueue func(*testing.T) (q Queue, spellings []
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			q, spellings := newQueue(t)
-			c := &cell{T: t, Queue: q, dir: t.TempDir(), sent: map[fate][]string{}}
+			c := newCell(t, q)
 			c.as(spellings[0], c.startService)
 			c.send(c.Publish, parked, spelledOrders)
 			c.awaitFates()

@@ -18,7 +18,6 @@ var (
 
 // explainStoppedQueue asks about a queue while its service works, and after the service has stopped.
 func explainStoppedQueue(c *cell) {
-	c.sent = map[fate][]string{}
 	c.startService()
 	c.send(c.Publish, good, 3)
 	c.awaitFates()

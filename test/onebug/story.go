@@ -121,7 +121,7 @@ func Run(t *testing.T, newQueue func(*testing.T) Queue, leftOut ...string) {
 		}
 		running.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				c := &cell{T: t, Queue: newQueue(t), dir: t.TempDir()}
+				c := newCell(t, newQueue(t))
 				story(c)
 				c.checkEachIsProcessedOnce()
 			})
@@ -138,6 +138,13 @@ type cell struct {
 	hasServe bool
 	service  *service
 	sent     map[fate][]string // the bodies
+	summary  *failureSummary
+}
+
+func newCell(t *testing.T, q Queue) *cell {
+	c := &cell{T: t, Queue: q, dir: t.TempDir(), sent: map[fate][]string{}, summary: &failureSummary{}}
+	t.Cleanup(func() { c.summary.log(t) }) // cleanups run in reverse order, so this follows the logs of the servers
+	return c
 }
 
 func must(t *testing.T, err error) {

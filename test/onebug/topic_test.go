@@ -26,7 +26,7 @@ type topicCell struct {
 
 func newTopicCell(t *testing.T, q Queue) *topicCell {
 	topic, _, _ := strings.Cut(q.Source, "/")
-	return &topicCell{cell: &cell{T: t, Queue: q, dir: t.TempDir(), sent: map[fate][]string{}}, topic: topic, idle: topic + "/audit"}
+	return &topicCell{cell: newCell(t, q), topic: topic, idle: topic + "/audit"}
 }
 
 func TestTopicOnJetStream(t *testing.T) {
@@ -89,14 +89,14 @@ func TestTopicOnKafka(t *testing.T) {
 	})
 }
 
-func runTopicStories(t *testing.T, newCell func(*testing.T) *topicCell) {
+func runTopicStories(t *testing.T, newTopic func(*testing.T) *topicCell) {
 	testenv.Command(t) // before any time limit runs
 	for name, story := range map[string]func(*topicCell){
 		"bug": (*topicCell).bugStory, "healthy": (*topicCell).healthyStory, "dead_letters": (*topicCell).deadLetterStory,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			story(newCell(t))
+			story(newTopic(t))
 		})
 	}
 }

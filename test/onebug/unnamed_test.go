@@ -103,7 +103,7 @@ func runUnnamed(t *testing.T, newQueue func(*testing.T) Queue, newWriter func(*t
 	for name, story := range unnamedStories {
 		running.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				c := &cell{T: t, Queue: newQueue(t), dir: t.TempDir()}
+				c := newCell(t, newQueue(t))
 				story(c, newWriter(t, c.Queue))
 				c.checkEachIsProcessedOnce()
 			})

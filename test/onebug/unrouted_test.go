@@ -13,7 +13,7 @@ import (
 // A retry that found no way back leaves its queue empty, so only a warning shows that it exists.
 func TestARetryThatCouldNotReturnIsNamedBesideServe(t *testing.T) {
 	t.Parallel()
-	c := &cell{T: t, Queue: newRabbitMQQueue(t, testenv.Need(t, "rabbitmq4")), dir: t.TempDir()}
+	c := newCell(t, newRabbitMQQueue(t, testenv.Need(t, "rabbitmq4")))
 	c.startService()
 	conn, err := amqp.Dial(c.Broker)
 	must(t, err)

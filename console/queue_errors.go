@@ -105,7 +105,7 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 // waits for the user to ask, with the parameter "read".
 func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held heldRead) {
 	inHold := q.failedInHold()
-	if inHold > 0 && !q.readsForFree() && !rc.params.flag("read") {
+	if inHold > 0 && !rc.poller.readsForFree(q) && !rc.params.flag("read") {
 		e.UnreadHeld = unreadHeld{Count: inHold, Error: q.Hold.Error, OffersRead: true}
 		e.Count = inHold
 		return held

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
@@ -27,6 +29,7 @@ type holdingBroker struct {
 	holdErr  error
 	latency  time.Duration
 	billed   bool
+	kind     string
 	requests atomic.Int64
 }
 
@@ -46,6 +49,8 @@ func (b *holdingBroker) Depth(ctx context.Context, queue string) (broker.Depth, 
 	d.Consumers = 0
 	return d, b.holdErr
 }
+
+func (b *holdingBroker) BrokerKind() (kind, virtualHost string) { return b.kind, "" }
 
 func (b *holdingBroker) Sift(
 	ctx context.Context, _ string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
@@ -78,6 +83,11 @@ var markup = regexp.MustCompile(`(<[^>]*>|\s)+`)
 
 // consoleOfOrders returns the text of each page, for a store with so many messages.
 func consoleOfOrders(t *testing.T, b *holdingBroker, stored int) func(path string) string {
+	page, _ := consoleAndStoreOfOrders(t, b, stored)
+	return page
+}
+
+func consoleAndStoreOfOrders(t *testing.T, b *holdingBroker, stored int) (page func(path string) string, _ *failures.Store) {
 	b.Broker = membroker.New()
 	t.Cleanup(func() { _ = b.Close() })
 	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
@@ -100,7 +110,7 @@ func consoleOfOrders(t *testing.T, b *holdingBroker, stored int) func(path strin
 	}
 	return func(path string) string {
 		return markup.ReplaceAllString(doRequest(h, "reader", http.MethodGet, path).Body.String(), " ")
-	}
+	}, store
 }
 
 const pageOfOrders = "queue?broker=main&queue=orders"
@@ -173,4 +183,26 @@ func TestAnOpenPageSparesABrokerThatBillsEachRequest(t *testing.T) {
 			t.Errorf("%d requests in %d polls", n, polls)
 		}
 	})
+}
+
+// The console polls only orders. It knows of the queue mail, and of its held messages, from what a server has stored.
+func TestAPageAsksBeforeItReadsAHoldOnSQSThatItHasNotPolled(t *testing.T) {
+	t.Parallel()
+	for kind, wantsOffer := range map[string]bool{"Amazon SQS": true, "NATS": false} {
+		synctest.Test(t, func(t *testing.T) {
+			page, store := consoleAndStoreOfOrders(t, &holdingBroker{kind: kind}, 0)
+			mail := incident.Queue{
+				Source: incident.Source{Broker: "main", Queue: "mail"}, Consumers: incident.Unknown,
+				Held: 9, HeldFailed: new(queues.CountFailed(9)),
+			}
+			if err := store.SourceQueues().Record(t.Context(), incident.Survey{Queues: []incident.Queue{mail}}); err != nil {
+				t.Fatal(err)
+			}
+			text := page("queue?broker=main&queue=mail")
+			if !strings.Contains(text, "9 messages failed") || strings.Contains(text, "This broker bills each read") != wantsOffer {
+				t.Errorf("on %s, the page says: %s", kind, text)
+			}
+			time.Sleep(time.Minute) // of fake time, for a read to give up
+		})
+	}
 }

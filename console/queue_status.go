@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
@@ -101,8 +102,22 @@ func (q queueStatus) failedInHold() int64 {
 	return q.Hold.Held
 }
 
-// readsForFree is false for SQS and Pub/Sub, which bill each read. Pub/Sub shows itself by reporting no backlog.
-func (q queueStatus) readsForFree() bool { return !q.billed && q.Ready >= 0 }
+// readsForFree reports whether a page may read the held messages of q without being asked. It is false for SQS and
+// Pub/Sub, which bill each read. Pub/Sub shows itself by reporting no backlog. q.billed is only set by a poll, and pages
+// also show queues that only serve has polled, so the driver is asked whether it is that of SQS.
+func (p *queuePoller) readsForFree(q queueStatus) bool {
+	isOnSQS := slices.ContainsFunc(p.brokers, func(b Broker) bool { return b.Name == q.Broker && b.isSQS() })
+	return !q.billed && !isOnSQS && q.Ready >= 0
+}
+
+func (b *Broker) isSQS() bool {
+	namer, namesItsKind := b.Driver.(optional.KindNamer)
+	if !namesItsKind {
+		return false
+	}
+	kind, _ := namer.BrokerKind()
+	return kind == optional.KindSQS
+}
 
 // staleWarnings returns a warning if the brokers' numbers are old. That happens when no page was open for a while, and
 // a new poll takes longer than a page waits.

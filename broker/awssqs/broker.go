@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // Broker is SQS in one region, as one identity sees it. It may be used from
@@ -164,7 +165,7 @@ func (b *Broker) GoString() string { return b.String() }
 
 // BrokerKind names the product; SQS has no virtual hosts. Processes that publish messages from one database table (the
 // outbox) compare the result, to notice if they use different brokers.
-func (*Broker) BrokerKind() (kind, virtualHost string) { return "Amazon SQS", "" }
+func (*Broker) BrokerKind() (kind, virtualHost string) { return optional.KindSQS, "" }
 
 // Close implements [broker.Broker]. It ends all sessions, and waits for them until the close timeout, [broker.Parting].
 // Requests still in flight finish on their own.

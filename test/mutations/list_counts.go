@@ -59,6 +59,14 @@ var countMutations = []mutation{
 		pkg:  "internal/operations/contents", test: "TestCount_has_one_number_of_failed_messages",
 	},
 	{
+		name: "page-reads-unpolled-hold-on-sqs", part: looks,
+		harm: "An open page reads a queue's held messages again and again, and AWS bills each read.",
+		file: "console/queue_status.go",
+		from: "!q.billed && !isOnSQS &&",
+		to:   "!q.billed && (true || !isOnSQS) &&",
+		pkg:  "console", test: "TestAPageAsksBeforeItReadsAHoldOnSQSThatItHasNotPolled",
+	},
+	{
 		name: "read-ahead-without-consent", part: looks,
 		harm: "Parked brings dead letters closer to their delivery limit, although it says that it has not looked at them.",
 		file: "internal/operations/contents/read_ahead.go",

@@ -6,3 +6,6 @@ type KindNamer interface {
 	// different releases compare hashes of both, so a name must never change.
 	BrokerKind() (kind, virtualHost string)
 }
+
+// KindSQS is the kind that the driver of SQS names.
+const KindSQS = "Amazon SQS"

@@ -154,8 +154,11 @@ func TestAnIncident(t *testing.T) {
 	s.publish(246, "orders.billing", "plain", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the consumer or the sender first",
-		"payments.internal:443 refuses connections 142 held messages")
+	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the consumer or the sender first")
+	// The row of the queue with the outage changes its words once serve calls that queue failing. On a slow machine,
+	// that can happen before all other messages are stored.
+	b.until(`new RegExp($?).test(document.body.innerText.replace(/\s+/g, " "))`,
+		`payments\.internal:443 refuses connections (142 held messages|Its handler has postponed 142 messages)`)
 	if *shots != "" { // until the hold is counted again, the total is only a bound
 		b.until(`!document.querySelector("#failed")`)
 	}

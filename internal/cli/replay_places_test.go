@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -247,5 +248,19 @@ func TestReplay_sends_equal_letters_without_an_id_from_one_queue_only(t *testing
 	f.want(f.run("replay", "orders"), cmdutil.ExitIncomplete, "replayed 3,", "refused 1")
 	if got := f.bodiesIn("orders_error"); !slices.Equal(got, []string{`{"order":1}`}) {
 		t.Errorf("equal content proves no copy, so it must stay: %v", got)
+	}
+}
+
+// Equal dead letters in one queue are separate messages, and each sent one accounts for only one of another queue.
+func TestReplay_of_a_fanout_removes_no_more_equal_letters_than_it_sent(t *testing.T) {
+	f := newFake(t)
+	f.DeclareQueue("mail.dlq")
+	f.waiting = append([]queues.FailureQueue{{Name: "mail.dlq", Role: queues.RoleDead}}, f.waiting...)
+	for _, queue := range []string{"mail.dlq", "orders.dlq", "orders.dlq"} {
+		f.park(queue, "payment", func(c *broker.Capture, _ *broker.Message) { c.Reason = "" })
+	}
+	f.run("replay", "--group", fingerprint.ID("bank down"), "--yes")
+	if sent, left := len(f.Messages("orders")), len(f.Messages("mail.dlq"))+len(f.Messages("orders.dlq")); sent != 1 || left != 1 {
+		t.Errorf("sent %d and left %d, want one of each", sent, left)
 	}
 }

@@ -146,3 +146,37 @@ func TestASecretThatFailsAlikeAfterItsHoldIsDiscarded(t *testing.T) {
 		}
 	})
 }
+
+func TestTheOutcomeOfAReplayedSecretDoesNotQuoteIt(t *testing.T) {
+	t.Parallel()
+	withConsumer(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"invite.*"}}, func(tr *fixture) {
+		ctx, cancel := context.WithCancel(tr.Context())
+		defer cancel()
+		outcomes := make(chan broker.News, 2)
+		stop, err := tr.broker.Watch(ctx, "replay", func(n broker.News) { outcomes <- n })
+		if err != nil {
+			tr.Fatal(err)
+		}
+		defer stop()
+		go func() {
+			_ = tr.broker.Collect(ctx, "store", broker.Batch{}, func(_ context.Context, receipts []broker.News) error {
+				for _, n := range receipts {
+					outcomes <- n
+				}
+				return nil
+			})
+		}()
+		tr.advance(time.Second)
+
+		tr.publishKey("invite.sent", map[string]any{broker.HeaderWatched: "copy", broker.HeaderReceipt: "store", broker.HeaderReplayID: "replay"})
+		tr.advance(time.Minute)
+		if len(outcomes) != 2 {
+			tr.Fatalf("%d outcomes, want one for the watcher and one receipt", len(outcomes))
+		}
+		for range 2 {
+			if n := <-outcomes; n.Error == "" || strings.Contains(n.Error, "body of invite") {
+				tr.Errorf("the outcome for %s has the error %q", n.Copy, n.Error)
+			}
+		}
+	})
+}

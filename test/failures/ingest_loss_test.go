@@ -27,7 +27,7 @@ type replicatedDB struct {
 }
 
 // databaseFaults counts how often each is still to happen.
-type databaseFaults struct{ failedWrites, failovers, failedLooks, laggingLooks int }
+type databaseFaults struct{ failedWrites, lostAnswers, failovers, failedLooks, laggingLooks int }
 
 func newReplicatedStore(t *testing.T, faults databaseFaults) (*brokerEnv, *replicatedDB) {
 	file := openSQLite(t, sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
@@ -47,6 +47,10 @@ func (db *replicatedDB) Write(ctx context.Context, doing, lock string, fn func(s
 	case db.failedWrites > 0:
 		db.failedWrites--
 		return store.ErrUnreachable
+	case db.lostAnswers > 0:
+		db.lostAnswers--
+		db.written++
+		return errors.Join(db.DB.Write(ctx, doing, lock, fn), store.ErrUnreachable)
 	case db.failovers > 0:
 		db.failovers--
 		db.primary++
@@ -100,6 +104,7 @@ func TestServer_acknowledges_only_what_is_safe(t *testing.T) {
 	t.Parallel()
 	for name, faults := range map[string]databaseFaults{
 		"the write fails":             {failedWrites: 1},
+		"a commit goes unanswered":    {lostAnswers: 1},
 		"the standby lags":            {laggingLooks: 10},
 		"the standby cannot be seen":  {failedLooks: 2, laggingLooks: 10},
 		"a failover loses the commit": {failovers: 1},

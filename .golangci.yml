@@ -55,28 +55,28 @@ linters:
             - $gostd
             - github.com/holdfast-mq/holdfast/broker
             - github.com/holdfast-mq/holdfast/internal
-        # One rule per driver. No driver imports another; internal/app is the one place that knows them all.
+        # One rule per driver. No driver imports another; cmd/holdfast/app is the one place that knows them all.
         rabbitmq:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/rabbitmq/**"]
+          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/cmd/holdfast/simulation/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/rabbitmq/**"]
           deny:
-            - {pkg: github.com/holdfast-mq/holdfast/broker/rabbitmq, desc: "only internal/app, chaos and what runs servers import a driver"}
+            - {pkg: github.com/holdfast-mq/holdfast/broker/rabbitmq, desc: "only cmd/holdfast/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/rabbitmq/amqp091-go, desc: only the driver imports its SDK}
         jetstream:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/internal/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
+          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/cmd/holdfast/simulation/chaos/**", "!${base-path}/cmd/holdfast/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
           deny:
-            - {pkg: github.com/holdfast-mq/holdfast/broker/jetstream, desc: "only internal/app, chaos, the demo and what runs servers import a driver"}
+            - {pkg: github.com/holdfast-mq/holdfast/broker/jetstream, desc: "only cmd/holdfast/app, chaos, the demo and what runs servers import a driver"}
             - {pkg: github.com/nats-io, desc: only the driver imports its SDK}
         kafka:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/kafka/**", "!${base-path}/internal/message/schemaregistry/**"]
+          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/cmd/holdfast/simulation/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/kafka/**", "!${base-path}/internal/message/schemaregistry/**"]
           deny:
-            - {pkg: github.com/holdfast-mq/holdfast/broker/kafka, desc: "only internal/app, chaos and what runs servers import a driver"}
+            - {pkg: github.com/holdfast-mq/holdfast/broker/kafka, desc: "only cmd/holdfast/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/twmb/franz-go, desc: only the driver imports its SDK}
         cloud:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/test/**", "!${base-path}/examples/**", "!${base-path}/broker/awssqs/**", "!${base-path}/broker/gcppubsub/**", "!${base-path}/broker/rocketmq/**", "!${base-path}/broker/kafka/mskiam/**"]
+          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/test/**", "!${base-path}/examples/**", "!${base-path}/broker/awssqs/**", "!${base-path}/broker/gcppubsub/**", "!${base-path}/broker/rocketmq/**", "!${base-path}/broker/kafka/mskiam/**"]
           deny:
-            - {pkg: github.com/holdfast-mq/holdfast/broker/awssqs, desc: only internal/app and what runs servers import a driver}
-            - {pkg: github.com/holdfast-mq/holdfast/broker/gcppubsub, desc: only internal/app and what runs servers import a driver}
-            - {pkg: github.com/holdfast-mq/holdfast/broker/rocketmq, desc: only internal/app and what runs servers import a driver}
+            - {pkg: github.com/holdfast-mq/holdfast/broker/awssqs, desc: only cmd/holdfast/app and what runs servers import a driver}
+            - {pkg: github.com/holdfast-mq/holdfast/broker/gcppubsub, desc: only cmd/holdfast/app and what runs servers import a driver}
+            - {pkg: github.com/holdfast-mq/holdfast/broker/rocketmq, desc: only cmd/holdfast/app and what runs servers import a driver}
             - {pkg: github.com/aws, desc: only the driver imports its SDK}
             - {pkg: cloud.google.com/go, desc: only the driver imports its SDK}
         store:
@@ -84,11 +84,11 @@ linters:
           files: ["${base-path}/store/*.go"]
           allow: [$gostd]
         stores:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/database/schema/**", "!${base-path}/internal/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/store/**", "!${base-path}/**/*_test.go"]
+          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/internal/database/schema/**", "!${base-path}/cmd/holdfast/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/store/**", "!${base-path}/**/*_test.go"]
           deny:
-            - {pkg: github.com/holdfast-mq/holdfast/store/postgres, desc: only internal/app and what runs servers import a store}
-            - {pkg: github.com/holdfast-mq/holdfast/store/sqlite, desc: only internal/app and what runs servers import a store}
-            - {pkg: github.com/holdfast-mq/holdfast/store/mysql, desc: only internal/app and what runs servers import a store}
+            - {pkg: github.com/holdfast-mq/holdfast/store/postgres, desc: only cmd/holdfast/app and what runs servers import a store}
+            - {pkg: github.com/holdfast-mq/holdfast/store/sqlite, desc: only cmd/holdfast/app and what runs servers import a store}
+            - {pkg: github.com/holdfast-mq/holdfast/store/mysql, desc: only cmd/holdfast/app and what runs servers import a store}
             - {pkg: github.com/go-sql-driver/mysql, desc: only the store imports its driver}
             - {pkg: github.com/jackc/pgx, desc: only the store imports its driver}
             - {pkg: modernc.org/sqlite, desc: only the store imports its driver}
@@ -101,7 +101,7 @@ linters:
         server: # whoever imports the driver compiles no server
           files: ["${base-path}/broker/**"]
           deny:
-            - {pkg: github.com/nats-io/nats-server, desc: a server is started under test/ or by internal/app/embedded}
+            - {pkg: github.com/nats-io/nats-server, desc: a server is started under test/ or by internal/embedded}
 
   exclusions:
     presets: [std-error-handling] # Close and Flush on a path that already fails

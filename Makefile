@@ -34,7 +34,7 @@ help: ## list the targets
 
 demo: ## show the main job, on a broker inside the process
 	@[ ! -t 2 ] || echo "Compiling the demo. The first time takes a few minutes." >&2
-	@go run ./cmd/demo
+	@go run ./cmd/holdfast/demo
 
 setup: ## install the servers that the tests use
 	@scripts/setup
@@ -92,7 +92,7 @@ scorecard: setup ## break things under ten consumers, and write docs/dev/scoreca
 check: fmt-check vet lint lint-scripts workflows ## formatting, vet and lint, also of scripts and the GitHub workflows
 
 cli-docs: ## write docs/reference/commands.md from the help texts
-	go test ./internal/cli/docgen -run TestReference -update
+	go test ./cmd/holdfast/cli/docgen -run TestReference -update
 
 site: ## build the manual as a site with search, in bin/site/public; fails on a broken link; needs Python and npm
 	@scripts/site
@@ -121,7 +121,7 @@ vulnerabilities: ## look for known vulnerabilities; needs the network
 	go run $(vulncheck) ./...
 
 build: ## build bin/holdfast
-	go build -ldflags '-X $(module)/internal/cli.version=$(version)' -o bin/holdfast ./cmd/holdfast
+	go build -ldflags '-X $(module)/cmd/holdfast/cli.version=$(version)' -o bin/holdfast ./cmd/holdfast
 
 packages: ## build the packages for Python and Node, for this machine, into bin/packages; TARGETS=linux/amd64 adds platforms
 	rm -rf bin/packages

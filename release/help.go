@@ -38,7 +38,7 @@ func (r release) helpFiles() ([]file, error) {
 // manPages generates the page of every command in dir, and returns them compressed.
 func (r release) manPages(dir string) ([]file, error) {
 	host := target{runtime.GOOS, runtime.GOARCH}
-	if _, err := run(host.env(), "go", "run", "-trimpath", "./internal/cli/docgen", dir, r.version(), r.time.Format(time.DateOnly)); err != nil {
+	if _, err := run(host.env(), "go", "run", "-trimpath", "./cmd/holdfast/cli/docgen", dir, r.version(), r.time.Format(time.DateOnly)); err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(dir)

@@ -159,7 +159,7 @@ func (r release) build(t target) (program, error) {
 }
 
 func (r release) compile(t target, to string) error {
-	_, err := run(t.env(), "go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w -X "+module+"/internal/cli.version="+r.tag, "-o", to, "./cmd/holdfast")
+	_, err := run(t.env(), "go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w -X "+module+"/cmd/holdfast/cli.version="+r.tag, "-o", to, "./cmd/holdfast")
 	return err
 }
 

@@ -45,12 +45,12 @@ func TestDirections_of_tests(t *testing.T) {
 // TestDirections_of_the_demo keeps the README's first command quick to compile.
 func TestDirections_of_the_demo(t *testing.T) {
 	t.Parallel()
-	own := dependencies(t, module+"/cmd/demo")["/cmd/demo"].own
+	own := dependencies(t, module+"/cmd/holdfast/demo")["/cmd/holdfast/demo"].own
 	heavy := slices.DeleteFunc(own, func(dep string) bool {
 		return dep != "/telemetry" && !strings.HasPrefix(dep, "/broker/") && !strings.HasPrefix(dep, "/store/")
 	})
 	if want := []string{"/broker/jetstream", "/store/sqlite"}; !slices.Equal(heavy, want) {
-		t.Errorf("cmd/demo compiles %v, and needs only %v", heavy, want)
+		t.Errorf("cmd/holdfast/demo compiles %v, and needs only %v", heavy, want)
 	}
 }
 

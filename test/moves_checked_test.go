@@ -25,17 +25,17 @@ var mayUse = map[string]string{
 	"failures/plan_publisher_check.go": ".action",                         // in checkedAction
 	"failures/plan_publisher.go":       ".OpenCourier",                    // it has only the actions of checkedAction
 
-	"internal/cli/publishcmd/publish.go":      ".Publish",             // new messages
-	"internal/cli/sidecar/worker_publish.go":  ".Publish",             // new messages
-	"internal/cli/sidecar/program_replier.go": ".Publish .OpenOutlet", // replies, which are new messages
-	"internal/app/open_embedded_names.go":     ".PublishMany",         // it is the driver's own method
+	"cmd/holdfast/cli/publishcmd/publish.go":      ".Publish",             // new messages
+	"cmd/holdfast/cli/sidecar/worker_publish.go":  ".Publish",             // new messages
+	"cmd/holdfast/cli/sidecar/program_replier.go": ".Publish .OpenOutlet", // replies, which are new messages
+	"cmd/holdfast/app/open_embedded_names.go":     ".PublishMany",         // it is the driver's own method
 }
 
 // TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the checker of internal/operations/moves.
 func TestNoEntryPointMovesWithoutTheCheck(t *testing.T) {
 	t.Parallel()
 	allowed := map[string]bool{}
-	for _, dir := range []string{"cmd", "console", "failures", "internal/app", "internal/cli"} {
+	for _, dir := range []string{"cmd", "console", "failures", "cmd/holdfast/app", "cmd/holdfast/cli"} {
 		err := filepath.WalkDir("../"+dir, func(file string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
 				return err

@@ -82,7 +82,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - run: go build -o bin/holdfast.exe ./cmd/holdfast
-      - run: go test -count=1 ./test/platform ./internal/cli/editor
+      - run: go test -count=1 ./test/platform ./cmd/holdfast/cli/editor
         env:
           HOLDFAST_BINARY: ${{ github.workspace }}/bin/holdfast.exe
 

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/bench/host"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 )
 
 // loopPrefetch stands in for a default: without a prefetch, a loop has no bound of its own.

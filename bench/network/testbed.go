@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/bench/figure"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 )
 
 // testbed owns what one case starts and creates.

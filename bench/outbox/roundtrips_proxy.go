@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"sync/atomic"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 )
 
 // roundTripCounter is a proxy that counts PostgreSQL's ReadyForQuery messages: one for each round trip.

@@ -220,7 +220,7 @@ func (l *library) locate(ctx context.Context) error {
 
 // ourVersion is the last commit that changed the consumer, its drivers or the sidecar. Other commits do not make the results old.
 func ourVersion(ctx context.Context) (string, error) {
-	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq broker/kafka brake internal/consumer internal/cli/sidecar internal/cli/consumecmd :!*_test.go")
+	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq broker/kafka brake internal/consumer cmd/holdfast/cli/sidecar cmd/holdfast/cli/consumecmd :!*_test.go")
 	commit, err := runCommand(ctx, nil, append([]string{"git", "log", "-1", "--format=%h"}, code...)...)
 	if err != nil {
 		return "", err

@@ -13,7 +13,7 @@ import (
 )
 
 // A proxy is the network between a consumer and the broker. Like a load balancer, it uses the first node
-// that answers. It drops packets in the kernel, which internal/simulation/netfault cannot do.
+// that answers. It drops packets in the kernel, which internal/base/netfault cannot do.
 type proxy struct {
 	listener *net.TCPListener
 	nodes    []string

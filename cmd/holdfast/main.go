@@ -4,7 +4,7 @@ package main
 import (
 	"os"
 
-	"github.com/holdfast-mq/holdfast/internal/cli"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli"
 )
 
 func main() { os.Exit(cli.Main()) }

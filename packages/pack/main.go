@@ -136,7 +136,7 @@ func (o options) readOrBuildBinary() ([]byte, error) {
 	defer func() { _ = os.RemoveAll(dir) }()
 	path := filepath.Join(dir, "holdfast")
 	system, arch, _ := strings.Cut(o.target, "/")
-	cmd := exec.Command("go", "build", "-ldflags=-s -w -X "+module+"/internal/cli.version="+o.version, "-o", path, "./cmd/holdfast")
+	cmd := exec.Command("go", "build", "-ldflags=-s -w -X "+module+"/cmd/holdfast/cli.version="+o.version, "-o", path, "./cmd/holdfast")
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+arch)
 	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {

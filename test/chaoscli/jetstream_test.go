@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/chaos"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/chaos"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/chaos"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/chaos"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

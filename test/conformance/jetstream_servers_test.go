@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/embedded"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 	"github.com/holdfast-mq/holdfast/test/natsserver"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/demo"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
-	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/demo"
+	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
 // TestSettledOrdersAreNotUnderway: a broker that was killed can still have orders

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
 func init() { roles["work"] = workAndWait }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	driver "github.com/holdfast-mq/holdfast/broker/jetstream"
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
 // smallServer has the limit that a start on a nearly full disk sets, and the process of an embedded broker.

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// TestWorkers_run_as_typed. The tests of internal/cli/sidecar ask each worker for every verdict.
+// TestWorkers_run_as_typed. The tests of cmd/holdfast/cli/sidecar ask each worker for every verdict.
 func TestWorkers_run_as_typed(t *testing.T) {
 	testenv.Need(t, "rabbitmq4")
 	needPython(t)

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 )
 
 // Proxy is a fault proxy that closes with its test. Its methods may be called concurrently.

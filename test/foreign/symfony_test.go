@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/cli"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

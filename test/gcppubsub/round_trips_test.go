@@ -6,7 +6,7 @@ import (
 	"time"
 
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 )
 
 func TestPrefetchGrowsIntoHalfOfTheFreeMaxAckPending(t *testing.T) {

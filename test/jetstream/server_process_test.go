@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
 const serveDir = "HOLDFAST_TEST_SERVE_DIR"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/holdfast-mq/holdfast/internal/cli"
-	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 )
 
 // systemEnv is wired as the real program is, but leaves signals to the test.

@@ -14,14 +14,14 @@ var rowsOfReaders = map[string]string{
 	"failures/inbox_retention.go":                 "oldest-parked",
 	"failures/mirror_read.go":                     "console",
 	"failures/notification_errors.go":             "serve",
-	"internal/app/gather_loops.go":                "doctor",
-	"internal/app/monitor_oldest_age.go":          "serve",
-	"internal/app/serve_drain_guard_check.go":     "serve-check",
-	"internal/cli/browsecmd/parked_scan.go":       "parked parked-by-name parked-from",
-	"internal/cli/browsecmd/peek.go":              "peek peek-csv",
-	"internal/cli/browsecmd/show.go":              "show",
-	"internal/cli/browsecmd/try_read.go":          "try",
-	"internal/cli/movecmd/steps.go":               "discard-dry-run resume-declined",
+	"cmd/holdfast/app/gather_loops.go":            "doctor",
+	"cmd/holdfast/app/monitor_oldest_age.go":      "serve",
+	"cmd/holdfast/app/serve_drain_guard_check.go": "serve-check",
+	"cmd/holdfast/cli/browsecmd/parked_scan.go":   "parked parked-by-name parked-from",
+	"cmd/holdfast/cli/browsecmd/peek.go":          "peek peek-csv",
+	"cmd/holdfast/cli/browsecmd/show.go":          "show",
+	"cmd/holdfast/cli/browsecmd/try_read.go":      "try",
+	"cmd/holdfast/cli/movecmd/steps.go":           "discard-dry-run resume-declined",
 	"internal/operations/contents/hold_sample.go": "queue console-queue-page serve",
 	"internal/operations/contents/read_ahead.go":  "parked",
 	"internal/operations/moves/operations.go":     "export replay-dry-run",
@@ -29,11 +29,11 @@ var rowsOfReaders = map[string]string{
 	"internal/operations/returning/search.go":     "serve-search",
 	"internal/queues/catalog_sample.go":           "parked",
 	"internal/rules/refused/refused.go":           "serve",
-	"internal/cli/movecmd/answer.go":              "answer-declined",
-	"internal/cli/movecmd/search.go":              "replay-all-dry-run",
-	"internal/cli/movecmd/stray_operands.go":      "replay-stray-id",
+	"cmd/holdfast/cli/movecmd/answer.go":          "answer-declined",
+	"cmd/holdfast/cli/movecmd/search.go":          "replay-all-dry-run",
+	"cmd/holdfast/cli/movecmd/stray_operands.go":  "replay-stray-id",
 	"internal/operations/contents/hold_read.go":   "replay-held-dry-run discard-beside-held peek-held",
-	"internal/cli/queuesession/summarizer.go":     "queue",
+	"cmd/holdfast/cli/queuesession/summarizer.go": "queue",
 	"triage/export.go":                            "export",
 	"triage/find.go":                              "show edit-dry-run",
 	"internal/rules/pruning/list.go":              "service-pruning",
@@ -44,10 +44,10 @@ var rowsOfReaders = map[string]string{
 // readersWithoutRow says why no row can run a file.
 var readersWithoutRow = map[string]string{
 	"failures/mirror_plan_scan.go":                   "a plan moves messages",
-	"internal/cli/queuesession/broker.go":            "it passes on the scans of others",
-	"internal/cli/movecmd/plan_search.go":            "it reads a failure store",
-	"internal/cli/movecmd/origins.go":                "it reads only a queue without a Charge",
-	"internal/cli/queuesession/reader.go":            "it reads only before a removal",
+	"cmd/holdfast/cli/queuesession/broker.go":        "it passes on the scans of others",
+	"cmd/holdfast/cli/movecmd/plan_search.go":        "it reads a failure store",
+	"cmd/holdfast/cli/movecmd/origins.go":            "it reads only a queue without a Charge",
+	"cmd/holdfast/cli/queuesession/reader.go":        "it reads only before a removal",
 	"internal/operations/moves/duplicates.go":        "it reads only for a replay, and only queues without a Charge",
 	"internal/operations/returning/masked_view.go":   "it passes on the scans of others",
 	"internal/driver/sift/editing.go":                "it passes on the scans of others",
@@ -59,7 +59,7 @@ var readersWithoutRow = map[string]string{
 }
 
 var (
-	notTheProduct = regexp.MustCompile(`^\..|^(bench|docs|examples|packages|site|test-logs|internal/simulation)$|(test|testdata)$`)
+	notTheProduct = regexp.MustCompile(`^\..|^(bench|docs|examples|packages|site|test-logs|cmd/holdfast/simulation)$|(test|testdata)$`)
 	readingCalls  = []string{
 		".Sift(", ".FindSuspects(", "triage.List(", "triage.Find(", "triage.Export(", "triage.Rehearse(", "triage.OldestParked(",
 		"= List(", "return List(", "= Find(", "return Find(",

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 )
 
 // TestRoundTrips counts whole processes, with their connects and previews.

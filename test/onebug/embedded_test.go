@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 )
 
 // TestSpellingsOnTheEmbeddedBroker uses a consumer's name alone, with dots as on RabbitMQ.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/chaos"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/simulation/chaos"
 )
 
 func TestGeneratedChaosTableHasTheCommittedReports(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/cli"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 

@@ -21,11 +21,11 @@ const oneBugSample = "^TestOneBug$/^broker$/^command$|^TestOneBug$/^broker$/^onl
 
 // concurrent is the code that make test-servers runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
-	"./internal/driver/hold ./internal/driver/lease ./internal/simulation/netfault ./internal/driver/sift ./internal/cli/sidecar"
+	"./internal/driver/hold ./internal/driver/lease ./internal/base/netfault ./internal/driver/sift ./cmd/holdfast/cli/sidecar"
 
 // These long tests of concurrent packages use one goroutine. The race detector would only slow them down.
 const (
-	sequentialPackages = "./internal/cli/sidecar ./broker/rabbitmq/internal/wire"
+	sequentialPackages = "./cmd/holdfast/cli/sidecar ./broker/rabbitmq/internal/wire"
 	sequentialTests    = "^TestExcerpt_keeps_the_line_|^TestReadableFramesPassUnchanged$"
 )
 
@@ -43,7 +43,7 @@ const (
 
 // make test leaves out these slow tests, which need no server. The part unit-slow runs them.
 const (
-	slowPackages = "./console ./doctor ./failures ./internal/cli ./internal/simulation/demo ./test/readme ./test/mutations ./internal/rules/queuestate"
+	slowPackages = "./console ./doctor ./failures ./cmd/holdfast/cli ./cmd/holdfast/simulation/demo ./test/readme ./test/mutations ./internal/rules/queuestate"
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
 		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|^TestFailedEdit_changes_nothing$|" +
@@ -324,8 +324,8 @@ var parts = []part{
 		{packages: simulatingPackages, run: simulations, race: true},
 		{
 			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
-				"./telemetry ./triage ./internal/app ./internal/simulation/chaos ./internal/cli/... ./internal/simulation/demo ./internal/app/embedded",
-			except: "./internal/cli/sidecar",
+				"./telemetry ./triage ./cmd/holdfast/app ./cmd/holdfast/simulation/chaos ./cmd/holdfast/cli/... ./cmd/holdfast/simulation/demo ./internal/embedded",
+			except: "./cmd/holdfast/cli/sidecar",
 			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; unit and unit-slow run them
 			race:   true,
 		},

@@ -94,8 +94,8 @@ func TestOnlyTheSecondTierRunsWhatNeedsMoreThanGo(t *testing.T) {
 	t.Chdir("../..")
 	for _, test := range []mutationTest{
 		{Folder: "internal/operations/csvlist", Name: "TestPythonReadsEachValue"},
-		{Folder: "internal/cli/sidecar", Name: "TestWorker_gets_and_returns_any_bytes"},
-		{Folder: "internal/cli/sidecar", Name: "TestExampleWorkers_give_their_verdicts"},
+		{Folder: "cmd/holdfast/cli/sidecar", Name: "TestWorker_gets_and_returns_any_bytes"},
+		{Folder: "cmd/holdfast/cli/sidecar", Name: "TestExampleWorkers_give_their_verdicts"},
 		{Folder: "test/embedded", Name: "TestFolder_of_another_user_is_not_to_be_taken"},
 		{Folder: "test", Name: "TestGitForWindowsKeepsTheLineEndings"},
 		{Folder: "test/runner", Name: "TestLedgerSkipsWhatHasLastPassedOnThisCommit"},

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/supervise"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
-	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
 // fault begins while a handler is blocked between its commit and its return, and more messages wait behind it.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/supervise"
 )
 
 // With configEnv, the test binary is one of a scenario's processes. Its argument is the role.

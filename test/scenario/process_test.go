@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/supervise"
 )
 
 // runLog has the output of a run's processes. The faults take their timing from it. The judge never reads it.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/supervise"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
-	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

@@ -17,8 +17,8 @@ import (
 	jetstreamdriver "github.com/holdfast-mq/holdfast/broker/jetstream"
 	kafkadriver "github.com/holdfast-mq/holdfast/broker/kafka"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

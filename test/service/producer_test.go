@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/base/netfault"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

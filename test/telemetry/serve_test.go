@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
-	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/cli"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

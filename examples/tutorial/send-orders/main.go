@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
 func main() {

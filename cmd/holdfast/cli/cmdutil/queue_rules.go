@@ -1,0 +1,68 @@
+package cmdutil
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// QueueRules returns a function that looks up what the driver cannot see of a queue, such as its length limit or TTL.
+// For RabbitMQ, it asks the management API. The result is nil if this environment cannot ask that API.
+func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
+	brokerURL := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
+	if app.VHostOf(brokerURL) == "" { // not RabbitMQ
+		return func(ctx context.Context, queue string) queues.Rules {
+			// The limits come from the broker's status report, which is slow. They lead to a refusal only if messages
+			// are sent to a queue without consumers. So skip the report if the queue has consumers, or if the driver
+			// cannot tell (Blind).
+			if d, err := broker.DescribeQueue(ctx, b, queue); err != nil || d.Blind || d.Consumers > 0 {
+				return queues.Rules{}
+			}
+			return app.SurveyRules(b)(ctx, queue)
+		}
+	}
+	if r.RabbitMQRules == nil {
+		return nil
+	}
+	api := app.ManagementAPI{Timeout: GuessedAPITimeout}
+	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
+		api = app.ManagementAPI{Timeout: ConfiguredAPITimeout, Named: true}
+	}
+	var err error
+	if api.URL, api.VHost, err = f.Address(r, brokerURL); err != nil {
+		// The API cannot be asked. Say why the rules are Unknown, and that they are Required if the user has named the
+		// API. Assume that the queue has unacknowledged (Unsettled) messages.
+		return func(context.Context, string) queues.Rules {
+			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
+		}
+	}
+	return r.RabbitMQRules(b, api)
+}
+
+// WithUnsettled wraps b, if it is RabbitMQ, so that it can also report a queue's unacknowledged messages and those that
+// wait for a retry. replay --wait needs them to tell whether a replayed message may still fail. A queue's depth leaves
+// them out, so the wrapper asks the management API.
+func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifter {
+	isRabbitMQ := app.VHostOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) != ""
+	if !isRabbitMQ || r.RabbitMQRules == nil {
+		return b
+	}
+	return unsettledReporter{b, r.QueueRules(b, api)}
+}
+
+// unsettledReporter adds the optional interfaces UnsettledReporter and RetryReporter of package outcome to a broker.
+type unsettledReporter struct {
+	app.Broker
+	rules queues.RulesFunc
+}
+
+func (u unsettledReporter) Unsettled(ctx context.Context, queue string) bool {
+	return u.rules(ctx, queue).Unsettled
+}
+
+func (u unsettledReporter) OwnRetries(ctx context.Context, queue string) time.Duration {
+	return u.rules(ctx, queue).OwnRetries
+}

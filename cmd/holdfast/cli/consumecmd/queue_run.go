@@ -1,0 +1,70 @@
+package consumecmd
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+// run runs the queue's consumer and its workers, if it has any.
+func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
+	// The consumer's public configuration has no fields for these facts, so they travel in its context.
+	service := handlercall.Service{
+		Reachable: q.reachabilityProbe(secrets, consumer.workers), BatchSize: q.batch,
+		BrakeIsDefault: !q.userChoseBrake(), BrokerID: q.brokerID,
+	}
+	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0 // --rate can reduce the prefetch too
+	if q.program != nil && q.program.wantsParked {
+		service.OnParked = q.programQueue.ReportParked
+	}
+	q.warnOfWithheldVariables(os.Environ(), secrets, logger)
+	q.warnOfBackoffWithoutExhausted(logger)
+	if consumer.workers != nil {
+		stopWorkers := consumer.workers.Start()
+		defer stopWorkers()
+	}
+	return consumer.Run(handlercall.WithService(ctx, service))
+}
+
+// reachabilityProbe returns a probe that fails while no message could reach the service. Unlike a health check, it says
+// nothing about the service's dependencies. workers may be nil.
+func (q *queueFlags) reachabilityProbe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
+	switch {
+	case q.program != nil:
+		return func(context.Context) error { return nil } // a parent program is ready before it starts the sidecar
+	case workers != nil:
+		return workers.Probe
+	case q.flags.Changed("http"):
+		return sidecar.HTTPProbe(sidecar.HTTPConfig{URL: q.http})
+	}
+	return sidecar.ExecProbe(q.execConfig(secrets))
+}
+
+// warnOfWithheldVariables warns of the environment variables that the command does not inherit, because they may hold
+// credentials. It leaves out Holdfast's own.
+func (q *queueFlags) warnOfWithheldVariables(environ, secrets []string, logger *slog.Logger) {
+	withheld := q.execConfig(secrets).Without
+	var names []string
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if value != "" && withheld(name) && !strings.HasPrefix(name, "HOLDFAST_") {
+			names = append(names, name)
+		}
+	}
+	if q.command != "" && len(names) > 0 {
+		logger.Warn("holdfast: the command does not get these variables; if it needs one, give --pass-env", "queue", q.name, "variables", strings.Join(names, ","))
+	}
+}
+
+// warnOfBackoffWithoutExhausted warns that with --backoff alone, an outage sends each message to the queue for failed
+// messages after its last attempt. By default the message would wait for the service.
+func (q *queueFlags) warnOfBackoffWithoutExhausted(logger *slog.Logger) {
+	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
+		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)
+	}
+}

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+)
+
+func TestEraseInAScriptKeepsToItsPreview(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		o.storeFailures("c42@x is blocked", "abc42@x is blocked")
+		preview := func(want string) string {
+			r := o.runWith("c42@x\n", "erase")
+			o.want(r, cmdutil.ExitOK, want)
+			_, hash, _ := strings.Cut(r.errOut, "--hash")
+			return strings.TrimSpace(hash)
+		}
+		erase := func(hash string) result { return o.runWith("c42@x\n", "erase", "--yes", "--hash", hash) }
+		old := preview("erases 1 message")
+		o.storeFailures("c42@x is blocked")
+		o.want(erase(old), cmdutil.ExitIncomplete, "changed since the preview")
+		o.want(erase(""), cmdutil.ExitUsage, "empty")
+		o.want(erase(preview("erases 2 messages")), cmdutil.ExitOK, "Erased 2 messages")
+		o.runOnDatabase("store status --recount", cmdutil.ExitIncomplete, "failed 1 + removed 2", "the rows agree") // no serve runs
+	})
+}
+
+func TestEraseOnATerminalKeepsToItsPreview(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		arrive := func() { o.storeFailures("c42@x is blocked") }
+		erase := func(answer io.Reader) result {
+			o.env.StdinTerminal, o.env.Stdin = true, io.MultiReader(strings.NewReader("c42@x\n"), answer)
+			return o.run("erase")
+		}
+		arrive()
+		o.want(erase(strings.NewReader("n\n")), cmdutil.ExitIncomplete, "nothing was done")
+		o.want(erase(delayedConfirmation(arrive)), cmdutil.ExitIncomplete, "changed since the preview")
+		o.want(erase(strings.NewReader("y\n")), cmdutil.ExitOK, "Erased 2 messages")
+	})
+}

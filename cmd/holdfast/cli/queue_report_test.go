@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// refusesSurvey is a broker whose user may count a queue, and nothing else.
+type refusesSurvey struct{ app.Broker }
+
+func (refusesSurvey) Survey(context.Context, []string) (broker.Survey, error) {
+	return broker.Survey{}, fmt.Errorf("%w: it may not describe \x1b[2Jthe group", broker.ErrPermission)
+}
+
+func TestQueue_says_why_it_does_not_move(t *testing.T) {
+	f := newFake(t)
+	f.parkMany(1)
+	f.want(f.run("queue", "orders"), cmdutil.ExitOK, "no consumer\n", "nothing found; checked: consumers", "holdfast parked orders")
+	f.publishWork("orders")
+	stopped := f.run("queue", "orders")
+	f.want(stopped, cmdutil.ExitOK, "1 waiting\n", "error HF130: 1 message waits, and there is no consumer", "to do  Start the service")
+	if strings.Contains(stopped.out, "found") {
+		t.Error(stopped.out)
+	}
+	if got := f.run("queue", "orders", "-o", "json"); strings.Count(got.out, "\n") != 1 || got.errOut != "" {
+		t.Errorf("JSON has more than the counts: %+v", got)
+	}
+}
+
+func TestQueue_prints_the_counts_if_the_doctor_is_refused(t *testing.T) {
+	f := newFake(t)
+	f.publishWork("orders")
+	open := f.env.Open
+	f.env.Open = func(ctx context.Context, cfg app.Config) (app.Broker, error) {
+		b, err := open(ctx, cfg)
+		return refusesSurvey{b}, err
+	}
+	got := f.run("queue", "orders")
+	f.want(got, cmdutil.ExitOK, "1 waiting\nnot checked: ", "it may not describe")
+	if strings.Contains(got.out, "found") || strings.Contains(got.out, "\x1b") {
+		t.Errorf("%q", got.out)
+	}
+}
+
+func TestQueue_trusts_stored_findings_only_while_serve_runs(t *testing.T) {
+	o := newStoreFixture(t)
+	rejected := incident.ShortFinding{ID: "HF011", Severity: "warning", Subject: `queue "orders"`, Summary: "RabbitMQ has deleted them"}
+	seen := incident.Queue{Source: watchedOrders, Consumers: 1, Findings: []incident.ShortFinding{rejected}}
+	o.must(o.store.SourceQueues().Record(t.Context(), incident.Survey{Queues: []incident.Queue{seen}}))
+
+	report, err := storebackend.Local(o.store, nil).Sources.Report(t.Context(), watchedOrders)
+	if err != nil || report.Worst() == nil || report.Worst().Summary != rejected.Summary || len(report.NotChecked) == 0 {
+		t.Errorf("%+v, %v", report, err)
+	}
+	o.wantUnsaid(o.runLine("queue orders", cmdutil.ExitOK, "no serve is running"), "HF011")
+	o.wantUnsaid(o.runLine("queue orders -o json", cmdutil.ExitOK), "HF011", "no serve")
+}
+
+func TestQueue_through_a_console_says_what_it_was_not_shown(t *testing.T) {
+	o := newConsoleFixture(t)
+	o.watchOrders(1, 0)
+	for user, gap := range map[string]string{"rita": "the doctor has not examined this broker yet", "otto": "a consumer may be stuck: the console shows them only to users who may see all queues"} {
+		o.vars["HOLDFAST_ACTOR"] = user
+		o.wantUnsaid(o.runLine("queue orders", cmdutil.ExitOK, "not checked: ", gap), "found;")
+	}
+}

@@ -1,0 +1,143 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+)
+
+const (
+	// answerWithin is the deadline of the counts and the doctor together. The help promises an answer within 15
+	// seconds, and the process needs some of that to start and end.
+	answerWithin = 14 * time.Second
+
+	// listWithin ends the wait for RabbitMQ's list of queues, and leaves time to ask the broker itself.
+	listWithin = 12 * time.Second
+
+	noAnswerInTime = "the broker did not answer in time; holdfast doctor waits longer"
+)
+
+// examination runs the doctor, Holdfast's checks of a broker, for the queues whose counts the command has printed. It
+// says why a queue does not move, or what it could not check before the deadline.
+type examination struct {
+	*cmdutil.Runtime
+	driver   app.Broker
+	queues   []string
+	deadline time.Time
+
+	hasBacklog bool // messages wait in one of the queues
+	lacksAPI   bool // the counts have already asked RabbitMQ's management API in vain
+}
+
+func newExamination(r *cmdutil.Runtime) *examination {
+	return &examination{Runtime: r, deadline: time.Now().Add(answerWithin)}
+}
+
+// print runs the checks, and prints a report for each queue. A check that cannot be made is a line in the report, so
+// print fails only if the user interrupts it, or the output fails.
+func (e *examination) print(ctx context.Context) error {
+	reports := e.run(ctx)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	for i, queue := range e.queues {
+		if len(e.queues) > 1 {
+			if _, err := fmt.Fprintf(e.Stdout, "\n%s\n", e.Heading(render.Printable(queue))); err != nil {
+				return err
+			}
+		}
+		if err := printReport(e.Runtime, queue, reports[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run returns a report for each queue.
+func (e *examination) run(ctx context.Context) []findings.QueueReport {
+	ctx, cancel := context.WithDeadline(ctx, e.deadline)
+	defer cancel()
+	switch {
+	case resolve.MayBeTopic(e.driver, e.queues[0]): // If the topic had consumer groups, they would have replaced its name.
+		return e.forEachQueue(func(topic string) findings.QueueReport { return e.reportOnTopicWithoutGroup(ctx, topic) })
+	case e.lacksAPI:
+		return e.forEachQueue(func(queue string) findings.QueueReport { return e.reportWithoutAPI(ctx, queue) })
+	}
+	facts, vhost, err := e.gather(ctx)
+	if err != nil && hasEnded(ctx) {
+		err = errors.New(noAnswerInTime)
+	}
+	if err != nil {
+		return e.forEachQueue(func(string) findings.QueueReport { return uncheckedBecause(err) })
+	}
+	brokerReport := doctor.Examine(facts)
+	wasCutShort := hasEnded(ctx)
+	return e.forEachQueue(func(queue string) findings.QueueReport {
+		report := findings.ForQueue(facts, brokerReport, vhost, queue)
+		if wasCutShort {
+			report.Checked = nil // A broker that has stopped answering gets no all-clear.
+			report.NotChecked = append(report.NotChecked, "the rest: "+noAnswerInTime)
+		}
+		return report
+	})
+}
+
+func (e *examination) forEachQueue(reportOn func(queue string) findings.QueueReport) (all []findings.QueueReport) {
+	for _, queue := range e.queues {
+		all = append(all, reportOn(queue))
+	}
+	return all
+}
+
+func uncheckedBecause(err error) findings.QueueReport {
+	return findings.Unchecked(render.FirstLine(err.Error()))
+}
+
+// reportOnTopicWithoutGroup reports on a topic without a consumer group. The doctor would take that for a dead-letter
+// queue.
+func (e *examination) reportOnTopicWithoutGroup(ctx context.Context, topic string) findings.QueueReport {
+	if _, err := resolve.Groups(ctx, e.driver, topic); err != nil {
+		return uncheckedBecause(err)
+	}
+	if queuesession.OnKafka(e.Runtime) {
+		return findings.QueueReport{Activity: []string{"this user sees no consumer group that reads this topic, or has offsets in it"}}
+	}
+	return findings.QueueReport{Activity: []string{"this user sees no durable consumer of this stream"}}
+}
+
+// reportWithoutAPI reports on a RabbitMQ queue without the management API. It has the two numbers that any client gets.
+func (e *examination) reportWithoutAPI(ctx context.Context, queue string) findings.QueueReport {
+	report := findings.Unchecked("that needs RabbitMQ's management API in HOLDFAST_MANAGEMENT, and a user with the tag monitoring")
+	if depth, err := broker.DescribeQueue(ctx, e.driver, queue); err == nil {
+		report.Activity = []string{textfmt.Amount(int64(depth.Messages), "message") + " ready for delivery, " + textfmt.Amount(int64(depth.Consumers), "consumer")}
+	}
+	return report
+}
+
+// gather collects the doctor's facts. If that will take a while, it first tells the user.
+func (e *examination) gather(ctx context.Context) (facts *doctor.Facts, vhost string, err error) {
+	config, err := e.BrokerConfig(false)
+	if err != nil {
+		return nil, "", err
+	}
+	named := app.NamedQueues{Driver: e.driver, Config: config, Names: e.queues}
+	switch {
+	case named.Watches(): // It will observe the queue for a while, as on RabbitMQ.
+		e.Notef("watching it for %v…", app.DefaultObserve)
+	case queuesession.OnKafka(e.Runtime) && e.hasBacklog:
+		e.Notef("checking its offsets, which takes up to 6s if old records wait…")
+	}
+	facts, err = named.Gather(ctx)
+	return facts, app.VHostOf(config.URL), err
+}

@@ -1,0 +1,162 @@
+package servecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/daemon"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+)
+
+const defaultConsoleAddress = "127.0.0.1:9470"
+
+type consoleFlags struct {
+	address          string
+	allowSideEffects bool
+	printConfig      bool
+	config           daemon.ConfigFlags
+	management       cmdutil.ManagementFlags
+}
+
+// NewConsole returns the command holdfast console.
+func NewConsole(r *cmdutil.Runtime) *cobra.Command {
+	var f consoleFlags
+	cmd := &cobra.Command{
+		Use:   "console [Q…]",
+		Short: "Show a broker's dead letters in your browser, and leave them where they are",
+		Long: "Console finds the dead-letter and parked queues, and shows their messages in the web console. It\n" +
+			"works on a temporary copy, which it deletes when it ends. It removes a message from these queues only\n" +
+			"if you replay or discard it, after a preview.\n\n" +
+			"Without a name it finds the queues itself. On RabbitMQ it asks the management API.\n" +
+			"On RocketMQ, name each queue, or its dead-letter queue.\n\n" +
+			"On any address but localhost, it needs a way to sign in, as serve does: see docs/run/access.md.",
+		Example: "  holdfast console\n  holdfast console orders invoices.dlq\n  holdfast console --print-config > serve.yaml",
+		Args: func(_ *cobra.Command, names []string) error {
+			if slices.ContainsFunc(names, func(name string) bool { return name == "" || strings.Contains(name, "://") }) {
+				return errors.New("console takes names of queues: put the broker's URL into HOLDFAST_BROKER or --broker")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, names []string) error { return f.run(cmd.Context(), r, names) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.address, "listen", "", "serve on this `ADDRESS`; default "+defaultConsoleAddress+", or a free port")
+	flags.BoolVar(&f.allowSideEffects, "allow-side-effects", false, "read each queue once even if that has side effects, such as counting as a delivery")
+	flags.BoolVar(&f.printConfig, "print-config", false, "print a file with which holdfast serve keeps these messages for good, then exit")
+	f.config.AddFile(cmd)
+	flags.Lookup("config").Usage = "serve's YAML `FILE`, for sign-in and hidden values; its store is not used; default $HOLDFAST_CONFIG"
+	f.management.AddURL(cmd)
+	return cmd
+}
+
+// run shows the failed messages of the named queues. The web console works on a database, so run makes a temporary
+// SQLite file, into which a "mirror" copies the messages.
+func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []string) (err error) {
+	if err := checkBrokerIsGiven(r); err != nil && !f.config.IsSet(r) { // a file may name the broker instead
+		return err
+	}
+	folder, err := newCopyFolder(os.TempDir())
+	if err != nil {
+		return fmt.Errorf("cannot make a temporary copy: %w: set TMPDIR to a folder that you may write to", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
+	service, err := f.load(r, app.SQLiteURL(filepath.Join(folder, "copy.db")))
+	if err != nil {
+		return err
+	}
+	defer service.Close()
+	// Without operands, take the queues that the file lists for the primary broker. If the file has patterns,
+	// names stays empty, so that the mirror searches for the queues.
+	if primary := service.Config.PrimaryBroker(); len(names) == 0 && !primary.HasPatterns() {
+		for _, q := range slices.Concat(primary.Queues, primary.DeadLetters) {
+			names = append(names, q.Name)
+		}
+	}
+	logger := slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	mirror, err := service.Mirror(ctx, names, f.allowSideEffects, logger)
+	if err != nil {
+		return err
+	}
+	if f.printConfig {
+		text := service.Config.Console.ServeConfig()
+		return printTextOrJSON(r, "config", strings.TrimSpace(text))
+	}
+	return f.serve(ctx, r, service, mirror, logger)
+}
+
+func printTextOrJSON(r *cmdutil.Runtime, name, value string) error {
+	if r.JSON() {
+		return r.EmitJSON(map[string]string{"type": "console", name: value})
+	}
+	_, err := fmt.Fprintln(r.Stdout, value)
+	return err
+}
+
+// load reads serve's configuration, and replaces its database with the temporary one at storeURL. It refuses an address
+// that other machines can reach, unless the console has a login.
+func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreService, error) {
+	service, err := f.config.Load(r, cmdutil.StoreFlags{URL: storeURL}, f.management.URL)
+	if err != nil {
+		return nil, err
+	}
+	config := service.Config
+	config.Store = app.StoreConfig{URL: storeURL}
+	config.PrimaryBroker().Config.Name = "holdfast console" // the name of the connection
+	config.Policy = app.PolicyForCopy(config.Policy)        // no message may expire from the copy while the broker has it
+	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
+	if err != nil {
+		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)
+	}
+	hasLogin := config.Console.Access.Guarded()
+	if !address.Loopback(host) && !hasLogin {
+		return nil, cmdutil.Usagef("other machines could reach the console, and it has no login. Configure console.tokens, console.oidc or "+
+			"console.proxy in a --config file (see docs/run/access.md), or pass --listen %s", defaultConsoleAddress)
+	}
+	return service, nil
+}
+
+// serve runs the web console until ctx ends. Meanwhile the mirror keeps the copy up to date, and a monitor runs the
+// checks of holdfast doctor.
+func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
+	primary := service.Config.PrimaryBroker()
+	moreQueues := primary.Surveyed
+	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
+		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
+		Examine: newGatherFunc(app.GatherConfig{
+			Broker: primary.Config, Management: primary.Management, VHost: app.VHostOf(primary.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{},
+		}, moreQueues),
+	})
+	pages, err := service.Console(ctx, monitor, r.LocalUserName(), logger)
+	if err != nil {
+		return err
+	}
+	web, err := daemon.StartServer("--listen", "the console", cmp.Or(f.address, defaultConsoleAddress), pages, logger)
+	if err != nil && f.address == "" { // the default port may be taken, so let the system choose one
+		web, err = daemon.StartServer("--listen", "the console", "127.0.0.1:0", pages, logger)
+	}
+	if err != nil {
+		return err
+	}
+	defer web.Stop()
+	r.Notef("found %s for failed messages; all messages stay where they are. Open this address, and press Ctrl-C when you are done:",
+		textfmt.Amount(int64(len(mirror.Status().Queues)), "queue"))
+	if err := printTextOrJSON(r, "url", web.URL); err != nil {
+		return err
+	}
+	watch := func(ctx context.Context) error { return service.WatchForMirror(ctx, monitor) }
+	return daemon.RunUntilOneEnds(ctx, []func(context.Context) error{mirror.Run, monitor.Run, watch})
+}

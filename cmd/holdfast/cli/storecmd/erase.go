@@ -1,0 +1,118 @@
+package storecmd
+
+import (
+	"context"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+// NewErase returns the command holdfast erase, which deletes the stored messages that contain a value, such as a
+// customer's address. A preview prints a hash of what it has found. Given that hash, the command erases nothing if the
+// matches have changed since.
+func NewErase(r *cmdutil.Runtime) *cobra.Command {
+	var db storesession.Flags
+	var skipPreview bool
+	var field, why, hash string
+	cmd := &cobra.Command{
+		Use:     "erase",
+		Short:   "Erase one customer's data from the failure store; reads the value from stdin",
+		Example: "  holdfast erase\n  holdfast erase --field body.customer.id\n  holdfast erase --yes --why 'request 118'",
+		Args:    cmdutil.NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
+			session.NoteConsole() // tells the user if the change goes through a console
+			value, err := readValueToErase(ctx, session)
+			if err != nil {
+				return err
+			}
+			if skipPreview {
+				return eraseValue(ctx, session, field, value, hash, why)
+			}
+			return previewErasure(ctx, session, field, value, why)
+		}),
+	}
+	db.Add(cmd)
+	cmd.Flags().StringVar(&field, "field", "", "erase only messages with the value in this `FIELD`, such as body.customer.id or header.tenant")
+	cmd.Flags().BoolVarP(&skipPreview, "yes", "y", false, "erase for good; without it, you get a preview")
+	cmd.Flags().StringVar(&why, "why", "", "the `REASON`, for the audit log")
+	cmd.Flags().StringVar(&hash, "hash", "", "with --yes, erase nothing unless it matches the preview with this `HASH`")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("field") && strings.TrimSpace(field) == "" {
+			return cmdutil.Usagef("--field is empty: give one such as body.customer.id")
+		}
+		if cmd.Flags().Changed("hash") && hash == "" {
+			return cmdutil.Usagef("--hash is empty: give the one from the preview")
+		}
+		return nil
+	}
+	return cmd
+}
+
+func readValueToErase(ctx context.Context, session *storesession.Session) (string, error) {
+	if session.StdinTerminal {
+		return session.Ask(ctx, "Address or id to erase:"), ctx.Err()
+	}
+	const maxBytes = 4096
+	value, err := io.ReadAll(io.LimitReader(session.Stdin, maxBytes))
+	return string(value), err
+}
+
+// previewErasure shows what would be erased, and goes on to erase it if a person at a terminal agrees.
+func previewErasure(ctx context.Context, session *storesession.Session, field, value, why string) error {
+	erasure, err := session.PreviewEraseByField(ctx, field, value)
+	if err != nil {
+		return err
+	}
+	printErasure(session, erasure)
+	if !session.StdinTerminal {
+		session.Notef("nothing was erased; to erase this, add --yes --hash %s", erasure.Hash)
+		return nil
+	}
+	if err := session.Confirm(ctx, "Erase for good?"); err != nil {
+		return err
+	}
+	return eraseValue(ctx, session, field, value, erasure.Hash, why)
+}
+
+func eraseValue(ctx context.Context, session *storesession.Session, field, value, hash, why string) error {
+	if hash == "" {
+		session.Notef("without --hash, this also erases messages that arrived after any preview")
+	}
+	erasure, err := session.EraseByField(ctx, field, value, hash, session.AuditAction(why))
+	if err == nil {
+		printErasure(session, erasure)
+	}
+	return err
+}
+
+// printErasure prints a preview, or the result of an erasure.
+func printErasure(session *storesession.Session, erasure failures.Erasure) {
+	if session.JSON() {
+		session.EmitIfJSON(struct {
+			storesession.LineType
+			failures.Erasure
+		}{storesession.LineType{Type: "erasure"}, erasure})
+		return
+	}
+	verb := "This erases"
+	if erasure.Erased {
+		verb = "Erased"
+	}
+	session.Printf("%s %s, and the value in %s.", verb, textfmt.Count(len(erasure.Messages), "message"), textfmt.Count(erasure.Texts, "other text"))
+	if len(erasure.Messages) > 0 {
+		const maxListed = 20
+		session.Printf("First messages: %v", erasure.Messages[:min(len(erasure.Messages), maxListed)])
+	}
+	if len(erasure.Cancelled) > 0 {
+		session.Printf("Plans that this cancels: %v", erasure.Cancelled)
+	}
+	session.Printf("Bodies that could not be read: %d%s", erasure.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(erasure.UnreadableCause)))
+	session.Printf("The value may remain in %s.", strings.Join(erasure.Remains, "; "))
+}

@@ -1,0 +1,79 @@
+package storesession
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// SelectNumbers returns the numbers under which the store has the oldest messages that match. A limit of 0 takes all.
+// It also returns, and warns of, the count of messages that the filter could not check, such as those whose body cannot
+// be decoded.
+func (s *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
+	ctx, collected := unchecked.Collect(ctx) // the search reports such messages through the context
+	ctx, clearProgress := s.ShowSearch(ctx)
+	numbers, err := s.Messages.Numbers(ctx, f, limit)
+	clearProgress()
+	notChecked := triage.Unchecked(collected.Count())
+	WarnUnchecked(s.Runtime, notChecked)
+	return numbers, notChecked, err
+}
+
+// WithUnchecked adds to a JSON result the messages that a filter could not check, if there are any.
+func WithUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
+	if u.Count > 0 {
+		result["unchecked"] = u
+	}
+	return result
+}
+
+// SelectsExactly reports whether f matches just these messages. numbers must be ascending.
+func (s *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
+	var found []int64
+	err := storebackend.EachSummary(ctx, s.Messages, f, func(m failures.Summary) { found = append(found, m.Number) })
+	slices.Reverse(found) // they came newest first
+	return err == nil && slices.Equal(found, numbers)
+}
+
+// FilterHelp explains filters in the help of a command.
+const FilterHelp = "A FILTER is words and fields, and a message must match all of them. Words are found in the error,\n" +
+	"the headers and the body. The fields are queue, place, broker, team, group, reason, state, number, upto, after,\n" +
+	"since, before, id, host, release, key, type, library and replay. Without state, only failed messages match.\n" +
+	"It also takes -word, a OR b, parentheses, INV-10*, error:TEXT, body.qty>1 and header.tenant=acme.\n" +
+	"Quote it for the shell, and write NOT for a minus at its start. A text in double quotes has no operators."
+
+// WarnUnchecked warns if a filter could not check some messages.
+func WarnUnchecked(r *cmdutil.Runtime, u triage.Unchecked) {
+	if u.Count > 0 {
+		r.Warnf("%s", u)
+	}
+}
+
+// ReportWithheld says which parts of m a console has kept from the user. onlyBody is for --body, where a missing
+// payload is the command's error, and needs no note.
+func (s *Session) ReportWithheld(m *storebackend.Message, onlyBody bool) {
+	if m.Stored == nil && !onlyBody {
+		s.Notef("%v", storebackend.ErrPayloadNeedsOperator)
+	}
+	if len(m.Hidden) > 0 {
+		s.Warnf("the console hides %s. To reveal them, open %s/messages/%d", strings.Join(m.Hidden, ", "), s.consoleURL, m.Number)
+	}
+}
+
+// ShowSearch returns a context in which a long search draws its progress, and a function that removes the line.
+func (s *Session) ShowSearch(ctx context.Context) (searchCtx context.Context, clearProgress func()) {
+	line := s.NewProgress("", 0)
+	return failures.WithProgress(ctx, func(percent int) {
+		if percent < 100 {
+			line.Draw(func(time.Time) string { return fmt.Sprintf("searching the store: %d%%; Ctrl-C stops it", percent) })
+		}
+	}), line.Clear
+}

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+)
+
+func TestUsualWords_point_the_way(t *testing.T) {
+	f := newFake(t)
+	for typed, want := range map[string]string{
+		"plans":                                "did you mean holdfast plan?\n",
+		"reply --dry-run":                      "holdfast replay",
+		"failures":                             ": holdfast groups\n",
+		"pause orders --why deploy":            ": holdfast queue pause orders --why deploy\n",
+		"pause":                                ": holdfast queue pause --help\n",
+		"-o json unpause orders":               ": holdfast queue resume -o json orders\n",
+		"status":                               ": holdfast queue\n",
+		"status orders":                        ": holdfast queue show orders\n",
+		"queue status orders":                  ": holdfast queue show orders\n",
+		"queues unpause orders --why x":        ": holdfast queue resume orders --why x\n",
+		"redrive orders body.qty>1 --dry-run":  ": holdfast replay orders 'body.qty>1' --dry-run\n",
+		"purge orders --max 1":                 ": holdfast discard --help\n",
+		"dlq orders":                           ": holdfast parked orders\n",
+		"dlq list":                             ": holdfast parked\n",
+		"dlq replay orders":                    ": holdfast replay orders\n",
+		"alert":                                ": holdfast serve --webhook URL\n",
+		"ui":                                   ": holdfast console\n",
+		"consume --retries 3":                  "--backoff 1s,10s,30s",
+		"consume --max_attempts=3":             "--backoff 1s,10s,30s",
+		"consume --workers 3":                  "--concurrency",
+		"consume --url x":                      "--http",
+		"consume --dlq x":                      "holdfast parked",
+		"parked --url x":                       "--broker",
+		"replay orders --dlq x":                "--from",
+		"replay --queue orders":                "without a flag",
+		"store migrate --check":                "holdfast migrate is for",
+		"ui --broker amqp://u:secret@h":        ": holdfast console --broker URL\n",
+		"ui --broker=u:secret":                 ": holdfast console --broker=URL\n",
+		"requeue amqp://u:secret@h":            "holdfast replay",
+		"requeue orders --header token=secret": "--header VALUE\n",
+		"requeue orders --password secret":     "holdfast replay --help",
+		"requeue orders -psecret":              "holdfast replay --help",
+		"amqp://u:secret@h":                    "no such command: see holdfast help --all\n",
+	} {
+		r := f.run(strings.Fields(typed)...)
+		if r.code != cmdutil.ExitUsage || !strings.Contains(r.errOut, want) || strings.Contains(r.errOut, "secret") {
+			t.Errorf("%s: exit code %d, want %q in\n%s", typed, r.code, want, r.errOut)
+		}
+	}
+	f.want(f.run("help", "pause"), cmdutil.ExitOK, "holdfast queue pause")
+	f.want(f.run("pause", "--help"), cmdutil.ExitOK, "holdfast queue pause")
+	if r := f.run(""); r.code != cmdutil.ExitUsage || strings.Contains(r.errOut, "did you mean") {
+		t.Errorf("an empty command: %+v", r)
+	}
+}
+
+func TestBackoff_has_two_names(t *testing.T) {
+	for _, name := range []string{"backoff", "ladder"} {
+		for _, args := range [][]string{
+			{"--queue", "orders", "--exec", "true", "--" + name, "1s,1us"},
+			{"--config", queuesFile(t, "queues: {orders: {exec: x, "+name+": [1s, 1us]}}")},
+		} {
+			f := newFake(t)
+			f.want(f.run(append([]string{"consume", "--check"}, args...)...), cmdutil.ExitUsage, "entry 2 of", "backoff must")
+		}
+	}
+	f := newFake(t)
+	f.want(f.run("consume", "--check", "--ladder=1s", "--backoff", "2s"), cmdutil.ExitUsage, "give only one")
+	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {orders: {exec: x, ladder: [], backoff: [1s]}}")), cmdutil.ExitUsage, "give only one")
+}
+
+func TestUsualWords_name_only_what_exists(t *testing.T) {
+	root := NewRoot(Env{})
+	for _, u := range commandHints {
+		path, _, _ := strings.Cut(u.command, " --")
+		if cmd, _, _ := root.Find(strings.Fields(path)); pathOf(cmd) != path {
+			t.Errorf("there is no command %s", path)
+		}
+	}
+	for _, u := range flagHints {
+		applies := u.appliesTo(root)
+		walkCommands(root, func(cmd *cobra.Command) {
+			if !u.appliesTo(cmd) {
+				return
+			}
+			applies = true
+			own, _, _ := strings.Cut(u.advice, "holdfast ")
+			for _, flag := range regexp.MustCompile(`--[a-z-]+`).FindAllString(own, -1) {
+				if flagNamed(cmd, flag) == nil {
+					t.Errorf("%s has no %s", cmd.CommandPath(), flag)
+				}
+			}
+		})
+		if !applies {
+			t.Errorf("no command gets the advice %q", u.advice)
+		}
+	}
+}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // TextHeaders returns the producer's headers as strings, in a new map. It leaves out what Holdfast and the broker

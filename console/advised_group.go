@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // A group is the failed messages with one error, in any queue. Its title is that error, with # for each part that

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 )
 
 // The doctor checks a broker's settings and state. The program that runs the console, such as holdfast serve, polls

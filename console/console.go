@@ -28,8 +28,8 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 	"github.com/holdfast-mq/holdfast/store"
 )

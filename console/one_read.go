@@ -3,7 +3,7 @@ package console
 import (
 	"cmp"
 
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 )
 
 // inOneSnapshot makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is

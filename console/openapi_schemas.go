@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
-	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
 // schemaRegistry collects the schemas of the structs in the results, by name. It becomes components.schemas.

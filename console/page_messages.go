@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // When a service is at fault, as in an outage or after a bad deploy, its consumer holds the failing messages: they wait

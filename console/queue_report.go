@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // The doctor checks a broker for settings and states that lose or delay messages, and each thing that it finds is a

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // This file has the path of every request. [console.serve] makes a [requestContext], [requestContext.handle] checks the

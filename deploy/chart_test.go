@@ -20,7 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
-	"github.com/holdfast-mq/holdfast/alerts"
+	"github.com/holdfast-mq/holdfast/internal/operations/alerts"
 )
 
 const everything = "testdata/everything.yaml"

@@ -3,7 +3,7 @@ package failures
 import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // brakeSigns collects what a batch of messages shows about brakes. A consumer's brake pauses it when most messages

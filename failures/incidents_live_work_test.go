@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // seeNamedFailed shows a queue of which only the name suggests failures.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/periodic"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // A plan's warnings and its trial depend on the state of its target queues, such as whether they have a consumer.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // incidentWatcher keeps the list of incidents up to date (see incidents.go), and has its changes announced. It has two

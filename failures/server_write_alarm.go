@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/periodic"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

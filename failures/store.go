@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 )
 
 // Operations return these errors, and wrap those of package store.

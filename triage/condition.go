@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
-	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
 // Condition selects messages by a value inside them: a header, or a field of the JSON

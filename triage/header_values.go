@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // Value is the value of a header with its type, so that an export can be turned back

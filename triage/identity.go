@@ -8,7 +8,7 @@ import (
 	"regexp"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // A queue is often scanned twice: once to show or count its messages, and again to act on them. Positions change

@@ -2,7 +2,7 @@ package triage
 
 import (
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // provenance is a message's origin, and how far it can be trusted. The origin comes from headers, and a producer can

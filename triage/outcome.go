@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // Outcome counts what an operation has done. The counts are right even if the operation returned an error:

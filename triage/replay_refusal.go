@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // This file decides whether a message may be replayed. Most rules concern its origin: the queue in which it has failed,

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // Resume returns held messages to their work queue early, as when an outage is over. A consumer holds a message, in a

@@ -14,7 +14,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // surveyConcurrency is how many queues are examined at once. A cluster may have hundreds.

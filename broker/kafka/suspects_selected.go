@@ -13,7 +13,7 @@ import (
 	"strconv"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // positionPatterns match a record's position as [TOPIC-]PARTITION@OFFSET, like a suspect's id, or as

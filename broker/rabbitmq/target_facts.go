@@ -3,7 +3,7 @@ package rabbitmq
 import (
 	"context"
 
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // MaxLength is the length above which RabbitMQ deletes the oldest messages of a queue. It is 0 if the queue has no such

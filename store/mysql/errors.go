@@ -11,7 +11,7 @@ import (
 
 	gomysql "github.com/go-sql-driver/mysql"
 
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -19,7 +19,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/database/schema"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

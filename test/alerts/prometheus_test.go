@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/alerts"
-	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/alerts"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

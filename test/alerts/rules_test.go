@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/holdfast-mq/holdfast/alerts"
+	"github.com/holdfast-mq/holdfast/internal/operations/alerts"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

@@ -9,7 +9,7 @@ import (
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 // TestJetStream runs the suite on a server that is another process and on one

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 // TestTable shows a table of three configurations; the others did not run.

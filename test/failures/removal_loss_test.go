@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 )
 
 // storedBodies reads the table itself, and not the store's counters or its index.

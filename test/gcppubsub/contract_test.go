@@ -16,9 +16,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -21,9 +21,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 

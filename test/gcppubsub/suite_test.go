@@ -12,9 +12,9 @@ import (
 	"cloud.google.com/go/pubsub/v2/pstest"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 	"github.com/holdfast-mq/holdfast/test/conformance/ledger"
 )
 

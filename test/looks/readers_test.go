@@ -27,7 +27,7 @@ var rowsOfReaders = map[string]string{
 	"internal/operations/moves/operations.go":     "export replay-dry-run",
 	"internal/operations/parking/parking.go":      "park-dry-run parked-of-blocked",
 	"internal/operations/returning/search.go":     "serve-search",
-	"internal/queues/catalog_sample.go":           "parked",
+	"internal/rules/queues/catalog_sample.go":     "parked",
 	"internal/rules/refused/refused.go":           "serve",
 	"cmd/holdfast/cli/movecmd/answer.go":          "answer-declined",
 	"cmd/holdfast/cli/movecmd/search.go":          "replay-all-dry-run",

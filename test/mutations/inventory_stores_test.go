@@ -14,7 +14,7 @@ const (
 var storeInventory = inventory{
 	folders: []string{
 		"store", "failures", "outbox", "inbox", "triage", "console",
-		"cmd/holdfast/app", "cmd/holdfast/cli", "internal/database", "internal/operations", "internal/queues", "internal/rules", "internal/sqldb",
+		"cmd/holdfast/app", "cmd/holdfast/cli", "internal/database", "internal/operations", "internal/rules/queues", "internal/rules", "internal/database/sqldb",
 	},
 	brokenBy: map[string]string{
 		"failures/erase.go Store.Erase":                                 "erase-removes-range",

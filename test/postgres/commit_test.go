@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/inbox"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/storetest"
 	"github.com/holdfast-mq/holdfast/store/postgres"
-	"github.com/holdfast-mq/holdfast/store/storetest"
 )
 
 // startPooler runs a PgBouncer in transaction mode in front of the server until the test ends,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
-	"github.com/holdfast-mq/holdfast/store/storetest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/storetest"
 )
 
 func TestSuite(t *testing.T) {

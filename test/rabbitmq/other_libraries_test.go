@@ -13,8 +13,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
-	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
 // recorded is a message as another library left it in a dead-letter queue.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 	"github.com/holdfast-mq/holdfast/test/conformance/ledger"
 	"github.com/holdfast-mq/holdfast/test/producertest"
 	"github.com/holdfast-mq/holdfast/test/producertest/program"

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 // lease is how long a message stays with a consumer that is gone.

@@ -323,7 +323,7 @@ var parts = []part{
 	{name: "race-rest", in: makeTestAll, steps: []step{
 		{packages: simulatingPackages, run: simulations, race: true},
 		{
-			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
+			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./internal/driver/management ./failures ./store/sqlite " +
 				"./telemetry ./triage ./cmd/holdfast/app ./cmd/holdfast/simulation/chaos ./cmd/holdfast/cli/... ./cmd/holdfast/simulation/demo ./internal/embedded",
 			except: "./cmd/holdfast/cli/sidecar",
 			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; unit and unit-slow run them

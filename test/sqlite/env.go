@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/testenv/storetest"
 	driver "github.com/holdfast-mq/holdfast/store/sqlite"
-	"github.com/holdfast-mq/holdfast/store/storetest"
 )
 
 // Env is SQLite for the suite of stores. Each place is a file of its own.

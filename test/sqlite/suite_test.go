@@ -3,7 +3,7 @@ package sqlite
 import (
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/store/storetest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/storetest"
 )
 
 func TestSuite(t *testing.T) {

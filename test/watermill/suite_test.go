@@ -7,7 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/tests"
 )
 
-// Two cases skip themselves. One restarts the broker, which broker/brokertest covers. The other wants a second
+// Two cases skip themselves. One restarts the broker, which internal/testenv/brokertest covers. The other wants a second
 // subscriber to read acknowledged messages, as one without a consumer group does.
 func TestWatermillsSuite(t *testing.T) {
 	features := tests.Features{

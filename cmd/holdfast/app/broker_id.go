@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // BrokerIDOf identifies the broker of a URL, so that two URLs can be compared whatever their users and parameters are.

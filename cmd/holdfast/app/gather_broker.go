@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // brokerProbe asks a broker that is not RabbitMQ for a survey: its driver's status report about the broker and some

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // MissedError reports a source that did not answer. Its text is one line, and says what to do.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/database/schema"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

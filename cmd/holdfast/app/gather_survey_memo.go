@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // billedSurveyInterval is how long a survey of SQS is reused. It delays only the doctor's findings: serve counts the

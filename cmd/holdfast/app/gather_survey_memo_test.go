@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 func TestOnlyASurveyThatIsBilledAndHasWorkedIsReused(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // healthResponse is the body of /health.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // queueAccess says whether a broker that answers also lets the monitor see its queues. If a login loses that right, the

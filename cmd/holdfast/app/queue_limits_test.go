@@ -3,7 +3,7 @@ package app
 import (
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 func TestSurveyRules_are_unknown_without_a_survey(t *testing.T) {

@@ -3,7 +3,7 @@ package app
 import (
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 )
 
 func TestOnlyTheAPIOfAnotherClusterIsRefused(t *testing.T) {

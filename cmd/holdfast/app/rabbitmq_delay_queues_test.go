@@ -3,8 +3,8 @@ package app
 import (
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 func TestListRabbitMQ_tells_retries_from_scheduled_messages(t *testing.T) {

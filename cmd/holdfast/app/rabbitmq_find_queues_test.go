@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // TestListRabbitMQ_ignores_stale_unacked_counts: for some seconds a queue still counts the unacknowledged messages of a

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/requeues"
 	"github.com/holdfast-mq/holdfast/topology"
 )

@@ -3,8 +3,8 @@ package app
 import (
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 func TestRabbitMQList_counts_what_the_consumers_of_other_users_hold(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/kafka"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
-	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 

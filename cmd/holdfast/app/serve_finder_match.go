@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // This is the part of a [queueFinder] that decides whether serve takes a failure queue, which means moving its messages

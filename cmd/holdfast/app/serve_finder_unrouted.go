@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // On RabbitMQ, a retry waits in a delay queue and then returns to its work queue by a binding. If it finds no way back,

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
-	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/webhook"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 func readWebhook(v settings.Value) (hook webhook.Hook) {

@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // This file decides which work queues of a broker serve watches for alarms. The list is made anew for each poll, from

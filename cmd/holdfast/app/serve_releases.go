@@ -3,7 +3,7 @@ package app
 import (
 	"context"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 )
 
 // consumerReleasesLookup returns a function that asks RabbitMQ which release each consumer of a queue runs, so that a

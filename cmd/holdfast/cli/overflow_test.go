@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 )
 
 // Tx is a transaction of the failure store. Counters has the rows of the table counters, which are named integers, and

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // This file encodes the parts of an envelope. Most integers, and all lengths, are varints. A text is its length and its

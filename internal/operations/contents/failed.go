@@ -1,6 +1,6 @@
 package contents
 
-import "github.com/holdfast-mq/holdfast/internal/queues"
+import "github.com/holdfast-mq/holdfast/internal/rules/queues"
 
 // Place describes one place in which failed messages lie: a hold queue, a parked or dead-letter queue, or the failure
 // store. Callers only describe what they have seen there, and [Failed] decides what counts. The zero value is an empty

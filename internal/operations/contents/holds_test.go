@@ -9,7 +9,7 @@ import (
 	"weak"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // sweptDriver hides what a scan has fetched, as RabbitMQ does.

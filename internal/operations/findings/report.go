@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // QueueReport says why one queue does not move, as far as the broker and the doctor (Holdfast's checks of a broker)

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // rabbit is two snapshots of a broker, ten seconds apart. At first one worker keeps up with the queue orders.

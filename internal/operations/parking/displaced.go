@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // maxNamedRanges is how many ranges of offsets a warning names.

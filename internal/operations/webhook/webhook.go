@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // Hook is a receiver of notifications. All fields but Format are secrets, so no error may quote them. Without a Secret,

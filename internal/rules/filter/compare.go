@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
-	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // This file evaluates a comparison, such as body.qty>1. A path can lead to several values, as in a list. Where a value

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 )
 
 // This file words a policy that Holdfast advises people to set. A hosted broker has no shell, so there are two forms: a

@@ -4,7 +4,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // rescuedEntry describes a message for a rescue file. A broker may count a scan as a delivery, and drop a message at

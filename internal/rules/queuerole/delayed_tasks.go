@@ -3,7 +3,7 @@ package queuerole
 import (
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
 )
 
 // WithDelayedTasks returns the queues of a RabbitMQ virtual host whose library keeps delayed tasks unacknowledged until

@@ -3,7 +3,7 @@ package queuestate
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // relapseAfter is how long a queue must have been well, but for its held messages, for a problem to count as a relapse.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 func TestACrashLoopIsNotSaidToLoseMessages(t *testing.T) {

@@ -3,8 +3,8 @@ package queuestate
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // A queue's failed messages can lie in three places: in dead-letter queues on the broker, in the failure store, and in

@@ -3,7 +3,7 @@ package queuestate
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // newNormalAfter is how long waits must stay short before a backlog that has grown counts as the usual one.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/incident"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // site simulates a queue second by second, with a server that looks at it as it does on RabbitMQ.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // This file takes the broker's counters at one poll, and updates a queue's waits and progress from them. A baseline is

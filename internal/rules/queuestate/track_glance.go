@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // Glance copies the broker's current numbers into the queue's record. Unlike [Queue.Observe], it does not work out the

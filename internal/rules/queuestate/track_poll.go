@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // Serve, the monitoring server, polls the broker for each queue, and adds the result to the record with

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // Consumers can send reports to serve, the monitoring server, and are then called replicas. Their counts of successes

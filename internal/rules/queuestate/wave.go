@@ -3,7 +3,7 @@ package queuestate
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // waveDelay is how long a wave of new dead letters lasts before it alarms. That leaves time to see whether most

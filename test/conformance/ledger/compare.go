@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 // compare reports each difference between the text and the results, which must be usable.

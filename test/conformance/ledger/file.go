@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 const (

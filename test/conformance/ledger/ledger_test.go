@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 func passed(name string) brokertest.Outcome {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 var updating = flag.Bool("update", false, "write docs/dev/conformance.md instead of comparing the run with it")

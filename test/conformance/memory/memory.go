@@ -1,4 +1,4 @@
-// Package memory describes the in-memory broker to the suite of broker/brokertest. That broker's tests use
+// Package memory describes the in-memory broker to the suite of internal/testenv/brokertest. That broker's tests use
 // it, and so does the table of all drivers.
 package memory
 
@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/testenv/brokertest"
 )
 
 // Capabilities returns the capabilities of an in-memory broker without options.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // Env is everything that a command touches outside of itself, so that tests can replace it. [SystemEnv] has the real

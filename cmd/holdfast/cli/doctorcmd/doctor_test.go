@@ -12,7 +12,7 @@ import (
 	"github.com/rivo/uniseg"
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 // newTestRun is a run of the command whose output is kept.

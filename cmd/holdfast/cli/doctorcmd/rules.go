@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/alerts"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/operations/alerts"
 )
 
 // NewRules returns the command holdfast rules.

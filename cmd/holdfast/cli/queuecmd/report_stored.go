@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // printStoredReport prints the doctor's report about a queue that holdfast serve watches. The queue's state is already

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 

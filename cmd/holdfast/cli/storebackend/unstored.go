@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/spellings"
 	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // heldReadWait is how long a list waits for holdfast serve to read the hold queues, in which failed messages wait on

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 

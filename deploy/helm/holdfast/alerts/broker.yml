@@ -1,1 +1,1 @@
-../../../../alerts/broker.yml
+../../../../internal/operations/alerts/broker.yml

@@ -1,1 +1,1 @@
-../../../../alerts/services.yml
+../../../../internal/operations/alerts/services.yml

@@ -1,0 +1,140 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/rules/requeues"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// Loop describes messages that the consumers of a RabbitMQ queue get again and again. A slow loop does not show in two
+// snapshots, so whoever gathers the facts finds it from the broker's recent statistics, or by reading messages.
+type Loop struct {
+	Delayed  bool     // they come back through a delay queue, and not by a requeue
+	Sure     bool     // false if a restart or a passing failure would look the same
+	Evidence []string // lines for [Finding].Evidence
+}
+
+// findLoops combines the loops that two snapshots show with those in [Facts].Loops. If both have a queue, the more
+// severe finding wins.
+func findLoops(f *Facts) []Finding {
+	found := findRequeueLoops(f)
+	for _, v := range f.vhosts() {
+		for i := range v.queues {
+			queue := v.queues[i].Name
+			loop, has := f.Loops[Head{v.name, queue}]
+			if !has || v.isOrWasConsumedByHoldfast(queue) { // a Holdfast consumer parks a message that keeps failing
+				continue
+			}
+			finding := loopFinding(f, v, queue, loop)
+			earlier := slices.IndexFunc(found, func(other Finding) bool { return other.Subject == finding.Subject })
+			if earlier < 0 {
+				found = append(found, finding)
+			} else if finding.Severity > found[earlier].Severity {
+				found[earlier] = finding
+			}
+		}
+	}
+	return found
+}
+
+// findRequeueLoops finds queues whose consumers requeued messages more than once between the snapshots. It excuses
+// requeues that can all be delayed retries. Those are a setting of quorum queues since RabbitMQ 4.3, and end at the
+// delivery limit.
+func findRequeueLoops(f *Facts) (found []Finding) {
+	for _, q := range f.queueDeltas() {
+		requeued := q.requeued()
+		retry := requeues.DelayedRetryOf(q.now.InForce())
+		if requeued <= 1 || retry.Explains(q.redeliveries()) {
+			continue
+		}
+		severity := Error
+		if requeued < minSignificantCount {
+			severity = Info // a consumer that keeps restarting looks the same
+		}
+		found = append(found, Finding{
+			Severity: severity, Subject: q.subject(),
+			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
+			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(q.interval()), q.delta.Redelivered, q.delta.Acked)),
+			Notice:   "the service is busy with messages that fail, and the others are late",
+			Remedy:   slices.Concat(q.requeueRemedy(q.now), endRequeuesRemedy(retry)),
+		})
+	}
+	return found
+}
+
+// requeued returns a lower bound on the messages that were requeued between the snapshots. It is 0 unless there were
+// more than twice as many redeliveries as acknowledgements.
+func (q queueDelta) requeued() int64 {
+	if q.delta.Redelivered <= 2*q.delta.Acked {
+		return 0
+	}
+	// Each redelivered message was acknowledged, is still unacknowledged, or was requeued again. A restarted consumer
+	// gets each of its unacknowledged messages once more, so subtracting those keeps a restart from looking like a loop.
+	return q.delta.Redelivered - q.delta.Acked - max(q.before.Unacked, q.now.Unacked)
+}
+
+// redeliveries returns the numbers from which [requeues.DelayedRetry.Explains] decides whether the redeliveries are
+// delayed retries.
+func (q queueDelta) redeliveries() requeues.Redeliveries {
+	return requeues.Redeliveries{
+		Count: q.requeued(), Period: q.interval(), MostDelayed: max(q.before.Delayed, q.now.Delayed), Undelayed: q.now.Ready + q.now.Unacked,
+	}
+}
+
+func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {
+	finding := Finding{
+		Severity: Error, Subject: v.subject("queue", queue),
+		Summary:  "its consumers get the same messages again and again, as when one makes them crash",
+		Evidence: evidenceWithOwner(f, v.name, queue, truncateList(loop.Evidence)...),
+		Notice:   "these messages are not processed, and others may wait behind them. A restart does not help",
+		Remedy:   append(v.requeueRemedy(v.byName[queue]), consumerTimeoutAdvice),
+	}
+	if loop.Delayed {
+		finding.Severity = Warning
+		finding.Summary = "its consumers reject the same messages again and again, and a delay queue sends them back"
+		finding.Notice = "these messages are not processed, and reach no dead-letter queue"
+		finding.Remedy = append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(queue))...)
+		finding.Limits = "a service that counts these rounds itself looks the same"
+	}
+	if !loop.Sure {
+		finding.Severity = Info
+		finding.Summary = "its consumers may be getting the same messages again and again"
+		finding.Limits = "one check cannot tell this from a restart, or from failures that pass. To watch longer, give --observe 1m"
+	}
+	return finding
+}
+
+// parkCommand returns the command that shows a queue's failing message and parks it, which moves it to a separate queue
+// where it waits for a person.
+func parkCommand(queue string) string { return "holdfast park " + textfmt.ShellOperands(queue) }
+
+// These are steps of a remedy. ifOneMessageFails leads up to [parkCommand].
+const (
+	seeServiceLog     = "The service's log says why. If it waits for something that is down, fix that."
+	ifOneMessageFails = seeServiceLog + " If it fails on a message, see that one and park it:"
+)
+
+// requeueRemedy returns the remedy for messages that come straight back to their queue. To park such a message, the
+// consumers must stop. RabbitMQ may then delete an auto-delete or server-named queue, so holdfast park refuses those.
+func (v *vhost) requeueRemedy(q *management.Queue) []string {
+	isAutoDelete := q.Delete
+	if isAutoDelete || topology.ServerNamed(q.Name) {
+		return []string{seeServiceLog + " Holdfast cannot park a message of a queue that is auto-delete, or that RabbitMQ has named."}
+	}
+	return append([]string{ifOneMessageFails}, v.withVHostHint(parkCommand(q.Name))...)
+}
+
+// endRequeuesRemedy says how to change the service so that a failing message no longer returns without end.
+func endRequeuesRemedy(retry requeues.DelayedRetry) []string {
+	if retry.IsSet() {
+		return []string{"Then make the service use basic.reject. This queue's delayed retry and delivery limit do not apply to basic.nack."}
+	}
+	return []string{
+		"Then make the service reject what it cannot process (requeue=false), into a dead-letter queue.",
+		"With Spring AMQP: spring.rabbitmq.listener.simple.default-requeue-rejected=false",
+	}
+}

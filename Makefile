@@ -48,7 +48,7 @@ services-stop: ## stop those that this tree started
 
 quick: ## while you work: compile everything, run what has changed and needs no server, and the suite's core on a real NATS
 	go vet ./...
-	go test $(TESTFLAGS) ./test/consumer $$(go list ./... | grep -v '^$(module)/test/')
+	go test $(TESTFLAGS) $$(go list ./... | grep -v '^$(module)/test/')
 	go test $(TESTFLAGS) ./test/conformance -run 'TestJetStream/embedded/^(settle|retry|hold|park|failures|replay|books)$$'
 
 test: ## the tests that need only Go, and install nothing; PARTS=unit,core chooses

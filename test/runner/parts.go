@@ -20,7 +20,7 @@ const consoleOfHeld = "/^held$/^console"
 const oneBugSample = "^TestOneBug$/^broker$/^command$|^TestOneBug$/^broker$/^only-held$|^TestOneBug$/^broker$/^stopped$|^TestOneBug$/^store$/^serve$|^TestSpellings$"
 
 // concurrent is the code that make test-servers runs with the race detector.
-const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
+const concurrent = ". ./internal/consumer/engine ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
 	"./internal/driver/hold ./internal/driver/lease ./internal/base/netfault ./internal/driver/sift ./cmd/holdfast/cli/sidecar"
 
 // These long tests of concurrent packages use one goroutine. The race detector would only slow them down.
@@ -32,7 +32,7 @@ const (
 // These simulate many messages or hours, which is slow under the race detector. The part race-rest runs them with it.
 // make test runs the consumer's without it.
 const (
-	simulatingPackages = "./test/consumer ./outbox ./broker/membroker"
+	simulatingPackages = "./internal/consumer/engine ./outbox ./broker/membroker"
 	simulations        = consumerSimulations + "|^TestRelays$/^publish_at_once_beside_|^TestRelays$/^give_channels_|^TestRelay$/^a_key_that_no_queue_takes_starves_|" +
 		"^TestConformance$/^like_|^TestConformance$/^with_|^TestConformance$/^poor$"
 
@@ -247,7 +247,7 @@ var parts = []part{
 	{name: "unit", in: makeTest | makeTestAll, steps: []step{
 		{packages: "./...", except: "./test/... ./packages/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages + " " + packagesBeyondGo},
 		{packages: slowPackages, skip: slowTests},
-		{packages: "./test/consumer", run: consumerSimulations},
+		{packages: "./internal/consumer/engine", run: consumerSimulations},
 		{packages: "./test/worlds", skip: "^TestMany$"},
 		{dir: "contrib/hfwatermill", packages: "./..."},
 		{packages: "./test/conformance/ledger"},

@@ -62,7 +62,7 @@ linters:
             - {pkg: github.com/holdfast-mq/holdfast/broker/rabbitmq, desc: "only cmd/holdfast/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/rabbitmq/amqp091-go, desc: only the driver imports its SDK}
         jetstream:
-          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/cmd/holdfast/simulation/chaos/**", "!${base-path}/cmd/holdfast/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
+          files: ["$all", "!${base-path}/cmd/holdfast/app/**", "!${base-path}/cmd/holdfast/simulation/chaos/**", "!${base-path}/cmd/holdfast/simulation/demo/**", "!${base-path}/internal/embedded/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/broker/jetstream, desc: "only cmd/holdfast/app, chaos, the demo and what runs servers import a driver"}
             - {pkg: github.com/nats-io, desc: only the driver imports its SDK}

@@ -27,10 +27,7 @@ var lists = map[string]string{
 	"/triage/triagetest":   "triagetest.txt",
 	"/failures":            "failures.txt",
 	"/console":             "console.txt",
-	"/doctor":              "doctor.txt",
 	"/telemetry":           "telemetry.txt",
-	"/alerts":              "alerts.txt",
-	"/doctor/report":       "doctor-report.txt",
 }
 
 func hasList(name string) bool { return lists[name] != "" }

@@ -62,8 +62,7 @@ func isServer(dep string) bool {
 // module.
 func forbidden(name, dep string) bool {
 	driver := func(p string) bool {
-		return strings.HasPrefix(p, "/broker/") && p != "/internal/testenv/brokertest" && p != "/broker/membroker" ||
-			strings.HasPrefix(p, "/store/") && p != "/internal/testenv/storetest"
+		return strings.HasPrefix(p, "/broker/") && p != "/broker/membroker" || strings.HasPrefix(p, "/store/")
 	}
 	switch {
 	case layerOf(dep) != "", name != "" && strings.HasPrefix(dep, name+"/internal/"):

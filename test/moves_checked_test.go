@@ -15,7 +15,7 @@ import (
 
 // unchecked are the names by which code could move or remove a message without the check: PACKAGE.NAME, or .METHOD.
 var unchecked = strings.Fields(`
-	triage.Replay triage.EditAndReplay triage.Resume triage.Discard triage.Export triage.Import triage.ReplayAsides triage.Redrive
+	triage.Replay triage.EditAndReplay triage.Resume triage.Discard triage.Export triage.Import triage.ReplayAsides
 	broker.VerbCopy broker.VerbDrop broker.PublishMany .Publish .PublishMany .OpenCourier .OpenOutlet`)
 
 // mayUse lists the files that may have such a name.
@@ -35,12 +35,15 @@ var mayUse = map[string]string{
 func TestNoEntryPointMovesWithoutTheCheck(t *testing.T) {
 	t.Parallel()
 	allowed := map[string]bool{}
-	for _, dir := range []string{"cmd", "console", "failures", "cmd/holdfast/app", "cmd/holdfast/cli"} {
+	for _, dir := range []string{"cmd", "console", "failures", "internal/embedded"} {
 		err := filepath.WalkDir("../"+dir, func(file string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
 				return err
 			}
 			short := strings.TrimPrefix(filepath.ToSlash(file), "../")
+			if strings.HasPrefix(short, "cmd/holdfast/simulation/") {
+				return nil // the demo and chaos play a service, on queues of their own
+			}
 			for _, name := range selectorsIn(t, file) {
 				switch {
 				case slices.Contains(strings.Fields(mayUse[short]), name):

@@ -60,7 +60,7 @@ jobs:
     env:
       REGISTRY: ghcr.io/holdfast-mq
     steps:
-      - uses: actions/checkout@v6 # all of it: the chart links to the files in alerts/
+      - uses: actions/checkout@v6 # all of it: the chart links to the files in internal/operations/alerts/
         with:
           persist-credentials: false
       - uses: actions/download-artifact@v7

@@ -40,7 +40,7 @@ func TestPromtoolSeesEachRuleFireAndNotFire(t *testing.T) {
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), tool(t, "promtool"), args...)
-	cmd.Dir = filepath.Join(repoRoot, "alerts")
+	cmd.Dir = filepath.Join(repoRoot, "internal/operations/alerts")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool %v: %v\n%s", args, err, out)
 	}
@@ -58,7 +58,7 @@ func cases(t *testing.T) (fires, silent map[string]bool) {
 			} `yaml:"alert_rule_test"`
 		}
 	}
-	if err := yaml.Unmarshal(read(t, "alerts/rules_test.yml"), &file); err != nil {
+	if err := yaml.Unmarshal(read(t, "internal/operations/alerts/rules_test.yml"), &file); err != nil {
 		t.Fatal(err)
 	}
 	fires, silent = map[string]bool{}, map[string]bool{}

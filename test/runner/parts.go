@@ -43,7 +43,7 @@ const (
 
 // make test leaves out these slow tests, which need no server. The part unit-slow runs them.
 const (
-	slowPackages = "./console ./doctor ./failures ./cmd/holdfast/cli ./cmd/holdfast/simulation/demo ./test/readme ./test/mutations ./internal/rules/queuestate"
+	slowPackages = "./console ./internal/operations/doctor ./failures ./cmd/holdfast/cli ./cmd/holdfast/simulation/demo ./test/readme ./test/mutations ./internal/rules/queuestate"
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
 		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|^TestFailedEdit_changes_nothing$|" +

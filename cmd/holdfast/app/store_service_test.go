@@ -15,7 +15,7 @@ import (
 )
 
 func TestTheDocumentedConfigIsValid(t *testing.T) {
-	page, err := os.ReadFile("../../docs/run/serve.md")
+	page, err := os.ReadFile("../../../docs/run/serve.md")
 	if err != nil {
 		t.Fatal(err)
 	}

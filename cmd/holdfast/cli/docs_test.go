@@ -37,7 +37,7 @@ func TestDocsHaveCompleteLists(t *testing.T) {
 		"consume/go.md":                 {"after " + strings.Join(rungs[:last], ", ") + " and " + rungs[last]},
 		"../examples/sidecar/README.md": {"(" + strings.Join(rungs, ", ") + ";"},
 	} {
-		text, err := os.ReadFile(filepath.Join("../../docs", page))
+		text, err := os.ReadFile(filepath.Join("../../../docs", page))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,16 +54,13 @@ func TestDocsHaveCompleteLists(t *testing.T) {
 func TestEveryFlagThatAPageNamesExists(t *testing.T) {
 	t.Parallel()
 	known := map[string]bool{"help": true}
-	for alias := range flagAliases {
-		known[alias] = true
-	}
 	root := NewRoot(Env{})
 	root.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = true })
 	walkCommands(root, func(cmd *cobra.Command) {
 		cmd.InheritedFlags() // merges them
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = true })
 	})
-	pages, err := filepath.Glob("../../docs/*/*.md")
+	pages, err := filepath.Glob("../../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}

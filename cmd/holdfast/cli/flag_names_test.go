@@ -47,10 +47,10 @@ func TestErrorsNameFlags(t *testing.T) {
 // TestNoLibraryErrorKeepsAGoField sweeps the source, so it also covers errors that need a server.
 func TestNoLibraryErrorKeepsAGoField(t *testing.T) {
 	seen := 0
-	for _, dir := range []string{".", "brake", "broker/*", "store/*", "outbox", "failures", "triage", "internal/embedded", "cmd/holdfast/app"} {
-		files, _ := filepath.Glob("../../" + dir + "/*.go")
+	for _, dir := range []string{".", "internal/consumer/engine", "internal/producer", "brake", "broker/*", "store/*", "outbox", "failures", "triage", "internal/embedded", "cmd/holdfast/app"} {
+		files, _ := filepath.Glob("../../../" + dir + "/*.go")
 		for _, file := range files {
-			if strings.Contains(file, "test") || file == "../../deprecated.go" { // no command uses these
+			if strings.Contains(file, "test") { // no command uses these
 				continue
 			}
 			for _, text := range stringLiterals(t, file) {

@@ -41,7 +41,7 @@ func TestEveryAlertIsNamedInItsRunbook(t *testing.T) {
 	for _, r := range All() {
 		_, link, _ := strings.Cut(r.Annotations["runbook_url"], "/blob/main/")
 		page, _, _ := strings.Cut(link, "#")
-		text, err := os.ReadFile(filepath.Join("..", page))
+		text, err := os.ReadFile(filepath.Join("../../..", page))
 		if err != nil {
 			t.Fatalf("%s: %v", r.Name, err)
 		}

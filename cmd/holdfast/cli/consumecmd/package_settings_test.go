@@ -25,7 +25,7 @@ var (
 
 // fields returns the types in one declaration, by the name of their flag.
 func (s typedSettings) fields(t *testing.T, declaration string) map[string]string {
-	source, err := os.ReadFile("../../../packages/" + s.file)
+	source, err := os.ReadFile("../../../../packages/" + s.file)
 	if err != nil {
 		t.Fatal(err)
 	}

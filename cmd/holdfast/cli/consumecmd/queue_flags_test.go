@@ -26,7 +26,7 @@ func TestConsume_worker_has_time_after_a_batch(t *testing.T) {
 }
 
 func TestEveryQueueSettingIsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/consume/http.md")
+	text, err := os.ReadFile("../../../../docs/consume/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

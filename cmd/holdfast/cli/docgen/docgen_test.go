@@ -23,7 +23,7 @@ func readFile(t *testing.T, path string) string {
 }
 
 func TestReferenceIsCurrent(t *testing.T) {
-	const path = "../../../docs/reference/commands.md"
+	const path = "../../../../docs/reference/commands.md"
 	want, err := reference()
 	if err == nil && *update {
 		err = os.WriteFile(path, []byte(want), 0o644)
@@ -59,7 +59,7 @@ func TestManPages(t *testing.T) {
 }
 
 func TestTheBinaryDoesNotImportCobraDoc(t *testing.T) {
-	deps, err := exec.Command("go", "list", "-deps", "../../../cmd/holdfast").Output()
+	deps, err := exec.Command("go", "list", "-deps", "../../../../cmd/holdfast").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestTheBinaryDoesNotImportCobraDoc(t *testing.T) {
 }
 
 func TestANewVariableNeedsItsMeaning(t *testing.T) {
-	_, err := variableRows(fstest.MapFS{"new.go": {Data: []byte(`const name = "HOLDFAST_NEW"; var pager = r.Getenv("PAGER")`)}})
+	_, err := variableRows(fstest.MapFS{"new.go": {Data: []byte(`const name = "HOLDFAST_NEW"; var pager = r.Getenv("PAGER")`)}}, ".")
 	if err == nil || !strings.Contains(err.Error(), "HOLDFAST_NEW") || !strings.Contains(err.Error(), "PAGER") {
 		t.Errorf("got %v", err)
 	}

@@ -30,7 +30,7 @@ var pageURL = regexp.MustCompile(regexp.QuoteMeta(cmdutil.DocsURL) + `([a-z/-]+\
 
 // reference returns the content of docs/reference/commands.md. The current directory must be this package's folder.
 func reference() (string, error) {
-	variables, err := variableRows(os.DirFS("../..")) // the folder internal
+	variables, err := variableRows(os.DirFS("../../../.."), "cmd", "internal")
 	if err != nil {
 		return "", err
 	}

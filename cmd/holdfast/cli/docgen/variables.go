@@ -51,11 +51,11 @@ var meanings = map[string]string{
 // HOLDFAST_, the fallback variable that may follow that string in a list, and the argument of a call such as Getenv.
 var variableUse = regexp.MustCompile(`"(HOLDFAST_\w*[A-Z])"(?:, "([A-Z_]+)")?|(?:[gG]etenv|LookupEnv)\("(\w+)"\)`)
 
-// variableRows returns a Markdown table row for each environment variable that the Go files in source name, with
+// variableRows returns a Markdown table row for each environment variable that the Go files in dirs name, with
 // Holdfast's own first. It fails for a variable that meanings lacks, so that none stays undocumented.
-func variableRows(source fs.FS) (rows string, err error) {
+func variableRows(source fs.FS, dirs ...string) (rows string, err error) {
 	found := map[string]string{} // for each variable, a file that names it
-	err = fs.WalkDir(source, ".", func(path string, entry fs.DirEntry, err error) error {
+	visit := func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -71,7 +71,10 @@ func variableRows(source fs.FS) (rows string, err error) {
 			}
 		}
 		return err
-	})
+	}
+	for _, dir := range dirs {
+		err = errors.Join(err, fs.WalkDir(source, dir, visit))
+	}
 	delete(found, "") // from the groups that did not match
 	otherRows := ""
 	for _, name := range slices.Sorted(maps.Keys(found)) {

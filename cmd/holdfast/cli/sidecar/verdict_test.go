@@ -16,7 +16,7 @@ var (
 // Users build their services on two tables: one in docs/consume/http.md, and one in the help.
 func TestDocsAndHelpMatchTheVerdicts(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/consume/http.md")
+	page, err := os.ReadFile("../../../../docs/consume/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,7 @@ func TestLine_of_a_second_try_is_redelivered(t *testing.T) {
 }
 
 func TestLine_has_every_field_on_the_page(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/consume/workers.md")
+	page, err := os.ReadFile("../../../../docs/consume/workers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

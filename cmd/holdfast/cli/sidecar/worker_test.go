@@ -451,7 +451,7 @@ func TestExampleWorkers_give_their_verdicts(t *testing.T) {
 		t.Run(fmt.Sprintf("%s_batch_%d", tc.program, tc.batch), func(t *testing.T) {
 			t.Parallel()
 			requireProgram(t, tc.program)
-			path, err := filepath.Abs("../../../examples/workers/" + tc.file)
+			path, err := filepath.Abs("../../../../examples/workers/" + tc.file)
 			if err != nil {
 				t.Fatal(err)
 			}

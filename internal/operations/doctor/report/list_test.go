@@ -16,14 +16,14 @@ import (
 var update = flag.Bool("update", false, "write the list of checks in docs/reference/checks.md anew")
 
 const (
-	listBegin = "<!-- checks: go test ./doctor/report -run List -update -->\n"
+	listBegin = "<!-- checks: go test ./internal/operations/doctor/report -run List -update -->\n"
 	listEnd   = "<!-- end of the checks -->"
 )
 
 // TestListOfChecks keeps docs/reference/checks.md complete. After a change that is meant:
-// go test ./doctor/report -run List -update.
+// go test ./internal/operations/doctor/report -run List -update.
 func TestListOfChecks(t *testing.T) {
-	path := filepath.Join("..", "..", "docs", "reference", "checks.md")
+	path := filepath.FromSlash("../../../../docs/reference/checks.md")
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestListOfChecks(t *testing.T) {
 		return
 	}
 	if string(content) != want {
-		t.Errorf("%s does not have the checks as they are: go test ./doctor/report -run List -update", path)
+		t.Errorf("%s does not have the checks as they are: go test ./internal/operations/doctor/report -run List -update", path)
 	}
 }
 

@@ -93,6 +93,7 @@ const (
 	HeaderFirstError    = HeaderPrefix + "first-error"
 	HeaderFailures      = HeaderPrefix + "failures"
 	HeaderWait          = HeaderPrefix + "wait"
+	HeaderNotBefore     = HeaderPrefix + "not-before"
 	HeaderType          = HeaderPrefix + "type"
 	HeaderHost          = HeaderPrefix + "host"
 	HeaderRelease       = HeaderPrefix + "release"
@@ -201,10 +202,8 @@ type Capture struct {
 	// no wrong clock can make it longer.
 	Wait time.Duration
 
-	// NotBefore is when the handler's requested delay ends. A consumer honours it, and
-	// replaces it by Wait on the next copy.
-	//
-	// Deprecated: Set Wait, and read [Capture.WaitLeft].
+	// NotBefore is when the handler's requested delay ends, on a copy that 0.0.1 has stored. A consumer
+	// honours it, and replaces it by Wait on the next copy. [Capture.WaitLeft] reads both.
 	NotBefore time.Time
 
 	// Type is the type of the last error, such as "*pgconn.PgError"; empty where
@@ -248,6 +247,17 @@ const (
 // WaitLeft returns how much longer a delivered copy must wait before it runs: Wait, or the time until NotBefore if that
 // is longer. NotBefore counts for at most 24 hours, since the writer's clock may have been wrong.
 func (c *Capture) WaitLeft() time.Duration { return max(c.Wait, c.untilNotBefore()) }
+
+// untilNotBefore returns the time that is left until NotBefore. The writer's clock may have been ahead, so the result
+// is at most the delay that the handler asked for, and at most maxWait.
+func (c *Capture) untilNotBefore() time.Duration {
+	if c.NotBefore.IsZero() {
+		return 0
+	}
+	requested := c.NotBefore.Sub(c.FailedAt)
+	left := max(min(time.Until(c.NotBefore), requested, maxWait), 0)
+	return (left + time.Millisecond - 1).Truncate(time.Millisecond) // round up, since HeaderWait has whole milliseconds
+}
 
 // Each calls set for every header of c, in a fixed order. It leaves out fields whose absence means the same, because
 // each header costs the client and the broker time on every copy. [ReadCapture] knows what a missing field means.

@@ -84,7 +84,7 @@ func (s Settlement) WholeDelay() time.Duration {
 	if s.Capture == nil {
 		return s.Delay
 	}
-	return max(s.Delay+s.Capture.Wait, s.Capture.untilNotBefore()) // NotBefore is the deprecated way to record the wait
+	return max(s.Delay+s.Capture.Wait, s.Capture.untilNotBefore())
 }
 
 // Reply is the answer to a request. The driver takes the address and the correlation id

@@ -31,7 +31,7 @@ func (tr *fixture) delayUntil(failedAt, notBefore time.Time) {
 	if err != nil {
 		tr.Fatal(err)
 	}
-	c := &broker.Capture{ID: "a", Attempt: 2, Origin: broker.Origin{Queue: queue}, FailedAt: failedAt, NotBefore: notBefore} //nolint:staticcheck // the deprecated field is under test
+	c := &broker.Capture{ID: "a", Attempt: 2, Origin: broker.Origin{Queue: queue}, FailedAt: failedAt, NotBefore: notBefore}
 	settled := make(chan error, 1)
 	d.Settle(broker.Settlement{Fate: broker.FateDelay, Delay: notBeforeRung, Capture: c}, func(err error) { settled <- err })
 	if err := <-settled; err != nil {

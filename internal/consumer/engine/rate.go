@@ -1,16 +1,14 @@
 package engine
 
-// Two things can limit the rate of calls: ConsumerConfig.Rate, and a limit that an operator sets through holdfast serve
-// (the web console) while the consumer runs. Each call first reserves a time, and waits for it.
-
 import (
 	"cmp"
-	"math"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
+
+// Two things can limit the rate of calls: ConsumerConfig.Rate, and a limit that an operator sets through holdfast serve
+// (the web console) while the consumer runs. Each call first reserves a time, and waits for it.
 
 // maxRateWait is how long an operator's limit may keep a delivery waiting. A broker takes back those that wait much longer.
 const maxRateWait = 10 * time.Minute
@@ -27,20 +25,6 @@ func (c *Consumer) limitedRate(limit float64) float64 {
 	}
 	limit = max(limit, float64(kept)/maxRateWait.Seconds())
 	return min(limit, cmp.Or(c.cfg.Rate, limit))
-}
-
-// prefetchLimit caps the prefetch. While calls hang, that is one message for each handler. Under an operator's limit,
-// it is as many as can be done within maxRateWait.
-func (c *Consumer) prefetchLimit() int {
-	limit := defaults.MaxPrefetch
-	if c.hanging.Load() {
-		limit = c.handlerCount()
-	}
-	rate := c.rate.Get()
-	if rate == c.cfg.Rate { // no operator has lowered it
-		return limit
-	}
-	return int(min(math.Ceil(rate*maxRateWait.Seconds()), float64(limit)))
 }
 
 // reserveCall reserves the time of a call. The messages of one batch get the same time. cancelled is closed if an

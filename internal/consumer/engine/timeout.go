@@ -1,23 +1,24 @@
 package engine
 
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
+	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
+	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
+)
+
 // Two timeouts limit a call. Policy.Timeout is the user's. The broker may have its own, such as RabbitMQ's consumer
 // timeout, after which it takes a message back without counting a failure. The consumer cannot read that one, so it
 // learns it when it first exceeds it.
 //
 // A slot is the permission to run one handler. A failed message is usually settled by publishing a copy, and stays
 // unacknowledged until the broker has stored that.
-
-import (
-	"context"
-	"fmt"
-	"sync/atomic"
-	"time"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
-	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
-)
 
 type handlerSlot = slots.Slot[job]
 
@@ -160,31 +161,44 @@ func (c *Consumer) adaptTimeouts() {
 		ran.Round(time.Millisecond), limit.Round(time.Millisecond))})
 }
 
-// prefetchWait is how long the last message of a full prefetch waits for a handler.
-func (c *Consumer) prefetchWait() time.Duration {
-	if c.keys != nil { // with OrderBy, all messages may have the same key, and then run one after another
-		return c.slots.AvgDuration() * time.Duration(c.cfg.Prefetch)
+var errGoexit = errors.New("the handler ended its goroutine instead of returning (runtime.Goexit, as a test's FailNow does)")
+
+// handleGoexit settles a delivery whose handler ended its goroutine, which is ours too.
+func (j *job) handleGoexit(slot *handlerSlot) {
+	if state, _ := slot.End(); state == slots.Abandoned {
+		return // enforceTimeouts or forceStop has taken the job over
 	}
-	return c.slots.AvgDuration() * time.Duration(c.cfg.Prefetch) / time.Duration(c.cfg.Concurrency)
+	j.session.consumer.slots.Free <- slot // not releaseSlot, because failLostHandler releases the job's key itself
+	j.failLostHandler(errGoexit)
 }
 
-// defaultMaxPrefetchWait is how long a prefetched message may wait for a handler. RabbitMQ by default takes it away 30
-// minutes after the delivery, running or not, so this leaves most of that time for the handler.
-const defaultMaxPrefetchWait = 5 * time.Minute
+var errHandlerAbandoned = errors.New("the handler did not return in time; it was left behind, and may still be running")
 
-// maxGroupPrefetchWait replaces that limit for messages in ordered groups, on a broker that counts every delivery
-// against a limit, as in an SQS FIFO queue. A consumer that stops must give its prefetched messages back. Elsewhere it
-// replaces them by copies, whose count starts again, but here a copy would lose its position. So each of them spends a
-// delivery. With a long prefetch, a rolling deploy would pass the same messages from replica to replica until they
-// reach the broker's limit.
-const maxGroupPrefetchWait = 10 * time.Second
-
-// prefetchEndsInTime reports whether a full prefetch would be handled in time.
-func (s *consumerSession) prefetchEndsInTime() bool {
-	limit := s.consumer.timeouts.prefetchWaitLimit()
-	limitsDeliveries := s.caps.Attempts && s.caps.NativeLimit > 0
-	if limitsDeliveries && s.caps.Order == broker.OrderKey {
-		limit = min(limit, maxGroupPrefetchWait)
+// failLostHandler fails an attempt whose handler will not return. If the handler ran on the dispatcher's goroutine, nothing
+// receives messages any more. The session then ends, so that the next one starts a new dispatcher.
+func (j *job) failLostHandler(err error) {
+	s := j.session
+	j.err = err
+	timedOut := errors.Is(err, errHandlerAbandoned)
+	j.result = decide.Classify(err, nil, timedOut)
+	j.facts.OutOfTime = true // so that decide chooses an outcome, not another try
+	j.decide()
+	// With one slot (Concurrency 1), the dispatcher either runs the handler itself, or waits for it. StrictOrder does
+	// neither, and sets a wake that does nothing.
+	dispatcherWaits := j.wake != nil
+	onDispatcher := cap(s.consumer.slots.Free) == 1 && !dispatcherWaits
+	// No further message will run here if the dispatcher is lost, or if the queue is to pass to the next single active
+	// consumer. Such a consumer must then stop its flow before it settles, as in mustPauseBefore.
+	isLastMessage := onDispatcher || (dispatcherWaits && s.singleActive.handOverDue(s.stopCtx))
+	if isLastMessage && s.singleActive.pauseHandsOver() {
+		s.pauseFlow()
 	}
-	return s.consumer.prefetchWait() < limit
+	j.settle()
+	s.consumer.releaseKey(j) // with OrderBy, the next message of its key may run
+	if dispatcherWaits {
+		j.wake()
+	} else if onDispatcher {
+		s.consumer.dispatcherLost.Store(true) // later dispatchers give each handler a goroutine of its own
+		s.fail(err)
+	}
 }

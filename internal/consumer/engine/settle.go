@@ -1,5 +1,22 @@
 package engine
 
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+)
+
 // To settle a delivery is to make its outcome (its [broker.Fate]) durable. For a retry, a hold or a park, the driver
 // usually publishes a copy with the failure headers, and acknowledges the original once the broker has confirmed that
 // copy. This file hands the outcome to the driver, and deals with the answer.
@@ -7,18 +24,6 @@ package engine
 // A hold is a long wait for a dependency, a parked message is kept for a person, and a release returns the message to
 // its queue. A crash is a delivery that ended without a settlement. In the code, the failure headers are a
 // [broker.Capture]. j.strict is nil without StrictOrder, and its methods then do nothing.
-
-import (
-	"errors"
-	"fmt"
-	"math/rand/v2"
-	"time"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
-	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
-)
 
 // settle hands the job's outcome, j.decision, to the driver. It is called again if the broker refuses the settlement.
 func (j *job) settle() {
@@ -29,7 +34,7 @@ func (j *job) settle() {
 	if j.retryInPlace() {     // with StrictOrder, a retry waits in the consumer
 		return
 	}
-	if j.decision.Kept { // the retry waits in the consumer, unacknowledged: see job_kept.go
+	if j.decision.Kept { // the retry waits in the consumer, unacknowledged: see kept.go
 		j.keepable.Keep() // the driver takes it out of the prefetch
 		j.settleStart = time.Now()
 		j.keep(j.settleStart) // schedules the next attempt
@@ -344,4 +349,80 @@ func (j *job) newEvent(kind EventKind, wait time.Duration, err error) Event {
 // attempts.
 func (j *job) isTrackedRequeue() bool {
 	return j.decision.Fate == broker.FateRelease && (j.decision.Stamped || j.facts.BrokerCounts)
+}
+
+// A failed message travels as a copy with failure headers, which hold its error and its counts. In the code, those
+// headers are a [broker.Capture].
+//
+// The copy is retried after a delay, is held for longer, as when a dependency is down (Lap counts the holds), is parked
+// for a person, or is released straight back to its queue.
+
+// maxFirstError is smaller, because every later copy has to carry the first error.
+const maxFirstError = 512
+
+// maxTypeOrRelease is where the type of an error and a release are cut, in bytes.
+const maxTypeOrRelease = 128
+
+// hostname is looked up once; it does not change under a running process.
+var hostname = sync.OnceValue(func() string {
+	h, _ := os.Hostname()
+	return h
+})
+
+// newCapture builds the failure headers for a copy of j's message. It starts from the headers of the previous failure,
+// if there was one, and never overwrites the origin and the time of the first. It also sets j.captureID.
+func newCapture(j *job, now time.Time) *broker.Capture {
+	m, d := j.delivery.Message(), j.decision
+	c := broker.Capture{FirstFailedAt: now, FailedAt: now, Origin: m.Origin, Token: m.ID}
+	if earlier := j.driverFacts.Capture; earlier != nil {
+		c = *earlier
+	} else {
+		c.ID = broker.CaptureID(m)
+	}
+	if c.Trace == "" {
+		c.Trace = j.span.traceParent()
+	}
+	c.Attempt = d.Attempt
+	c.Lap = d.Lap
+	c.Crashes = d.Crashes
+	c.Reason = ""
+	c.Host = hostname()
+	c.Release = broker.CutText(j.session.consumer.cfg.Release, maxTypeOrRelease)
+	if j.err != nil {
+		text, cause := errortext.Of(j.err)
+		// A message that meets an outage again within a minute of FailedAt spends no second hold. So a release that
+		// spends none must keep FailedAt, or it would extend that minute.
+		if d.Fate != broker.FateRelease || d.Lap != j.facts.Lap {
+			c.FailedAt = now
+		}
+		c.Error, c.ErrorSHA256 = errortext.Cut(text, errortext.MaxText)
+		c.Cause, _ = errortext.Cut(cause, errortext.MaxText)
+		c.Type = broker.CutText(errortext.TypeName(j.err), maxTypeOrRelease)
+		// With a single attempt, the counts cannot show that a message is held after its last one, so a header says it.
+		c.Exhausted = d.Exhausted && d.Attempt == 1
+		c.Failures = min(c.Failures, math.MaxInt32-1) + 1 // a reader accepts no higher count
+		if c.FirstError == "" {
+			c.FirstError, _ = errortext.Cut(fingerprint.CauseWithin(text, maxFirstError), maxFirstError)
+		}
+	}
+	if j.facts.Secret {
+		sensitive.Mark(&c, j.fingerprint()) // hides the errors, which may quote the body
+	}
+	c.Wait = d.Rest                                       // what is left of a long wait after this copy's delay
+	if d.Fate == broker.FateRelease && j.facts.Try == 0 { // no handler has run, so the rest of its delay still applies
+		c.Wait = j.facts.RemainingDelay
+	}
+	c.NotBefore = time.Time{} // only a duration is sure to shrink with each round
+	c.Brake = ""
+	if d.IsTurn { // it is postponed, because the service is busy or otherwise at fault
+		c.RefusedSince = j.facts.TurnsBegan(now)
+	}
+	if d.Fate == broker.FatePark {
+		c.Reason = d.Reason
+		c.RefusedSince = time.Time{}
+		c.Exhausted = false
+		c.Brake = j.brakeHeader()
+	}
+	j.captureID = c.ID
+	return &c
 }

@@ -1,5 +1,14 @@
 package engine
 
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
 // A stop gives the running handlers their grace period, and returns all other messages to the broker. Closing the
 // session would return them too, but some brokers count that as a crash or an attempt of each. So this file requeues
 // them first, where that count would do harm.
@@ -12,15 +21,6 @@ package engine
 // On a queue with a single active consumer, the broker serves one consumer at a time, and stopping the flow hands the
 // queue to the next. s.singleActive.pauseHandsOver tests for such a queue. With Concurrency above 1, messages keep
 // coming there during the stop (receivesDuringStop), since each handler that ends makes room for one.
-
-import (
-	"context"
-	"fmt"
-	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-)
 
 // stopGracefully takes no new messages, lets the running handlers finish, and waits until their messages are settled.
 // dispatched is closed when the dispatcher has ended.

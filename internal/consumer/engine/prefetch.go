@@ -1,5 +1,18 @@
 package engine
 
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
+)
+
 // If the user has set neither Prefetch nor Rate, the prefetch adapts, as far as the driver allows: it grows while
 // handlers wait for the network, and shrinks when they fall behind. Package prefetch chooses the size. This file gives
 // it the measurements, and restarts the flow with the size that it has chosen.
@@ -7,14 +20,6 @@ package engine
 // The flow is the stream of deliveries from the broker. When the process dies, the broker counts a crash against every
 // prefetched message, and a message with Policy.Crashes of them is parked for a person. So after a crash the consumer
 // prefetches nothing, and then only a little (flowRecovery): see [flowMode].
-
-import (
-	"context"
-	"time"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
-)
 
 const (
 	// minCrashesForGrowth is the lowest Policy.Crashes with which the prefetch may grow. A grown prefetch needs flowRecovery
@@ -216,5 +221,129 @@ func (d *dispatcher) pauseMayReorder() bool {
 func (c *Consumer) reviewGrownPrefetch() {
 	if c.copies.PrefetchSize() > c.cfg.Prefetch && !c.halted() {
 		c.wakeDispatcher()
+	}
+}
+
+// A consumer whose calls hang would keep its prefetch from the replicas that work. So it gives those messages back, and
+// takes one for each handler until a call succeeds.
+
+// updateHanging decides whether the consumer's calls hang. If that has changed, it wakes the dispatcher, unless the
+// consumer is halted. Calls hang if none succeeds, and they time out or fail slowly. Once set, the flag stays for as
+// long as the condition says that nothing succeeds. It is called about once a second.
+func (s *consumerSession) updateHanging() {
+	c := s.consumer
+	var failing, timedOut bool
+	c.withCondition(func(m *condition.Machine, _ time.Time) {
+		failing = m.NothingSucceeds()
+		timedOut = m.Hangs()
+	})
+	hanging := failing && s.mayGiveBackPrefetch()
+	if hanging {
+		hanging = c.hanging.Load() || timedOut || s.failsSlowly()
+	}
+	wasHanging := c.hanging.Swap(hanging)
+	if hanging != wasHanging && !c.halted() {
+		c.wakeDispatcher()
+	}
+}
+
+// failsSlowly reports whether a call has run for a minute, or a full prefetch would take too long. The timeout of a
+// batch is not recorded as a timeout, so only this shows that batches hang.
+func (s *consumerSession) failsSlowly() bool {
+	return s.consumer.slots.CountRunningFor(time.Minute) > 0 || !s.prefetchEndsInTime()
+}
+
+// mayGiveBackPrefetch reports whether the prefetched messages may go to other replicas. They may not if that would
+// break an order, or if no other replica could get them: a partition or a single active consumer has only one reader.
+func (s *consumerSession) mayGiveBackPrefetch() bool {
+	cfg := &s.consumer.cfg
+	_, partitioned := s.driver.(optional.Member) // a member of a Kafka group
+	ordered := cfg.StrictOrder || cfg.OrderBy != nil || s.caps.Order == broker.OrderKey
+	return !partitioned && !ordered && !s.caps.SingleActive
+}
+
+// handlerCount is how many calls reach the service at once. With batches, that is less than Concurrency, which then
+// counts each message of each batch.
+func (c *Consumer) handlerCount() int {
+	return max(c.cfg.Concurrency/max(c.cfg.Batch.Size, c.service.BatchSize, 1), 1)
+}
+
+// prefetchLimit caps the prefetch. While calls hang, that is one message for each handler. Under an operator's limit,
+// it is as many as can be done within maxRateWait.
+func (c *Consumer) prefetchLimit() int {
+	limit := defaults.MaxPrefetch
+	if c.hanging.Load() {
+		limit = c.handlerCount()
+	}
+	rate := c.rate.Get()
+	if rate == c.cfg.Rate { // no operator has lowered it
+		return limit
+	}
+	return int(min(math.Ceil(rate*maxRateWait.Seconds()), float64(limit)))
+}
+
+// prefetchWait is how long the last message of a full prefetch waits for a handler.
+func (c *Consumer) prefetchWait() time.Duration {
+	if c.keys != nil { // with OrderBy, all messages may have the same key, and then run one after another
+		return c.slots.AvgDuration() * time.Duration(c.cfg.Prefetch)
+	}
+	return c.slots.AvgDuration() * time.Duration(c.cfg.Prefetch) / time.Duration(c.cfg.Concurrency)
+}
+
+// defaultMaxPrefetchWait is how long a prefetched message may wait for a handler. RabbitMQ by default takes it away 30
+// minutes after the delivery, running or not, so this leaves most of that time for the handler.
+const defaultMaxPrefetchWait = 5 * time.Minute
+
+// maxGroupPrefetchWait replaces that limit for messages in ordered groups, on a broker that counts every delivery
+// against a limit, as in an SQS FIFO queue. A consumer that stops must give its prefetched messages back. Elsewhere it
+// replaces them by copies, whose count starts again, but here a copy would lose its position. So each of them spends a
+// delivery. With a long prefetch, a rolling deploy would pass the same messages from replica to replica until they
+// reach the broker's limit.
+const maxGroupPrefetchWait = 10 * time.Second
+
+// prefetchEndsInTime reports whether a full prefetch would be handled in time.
+func (s *consumerSession) prefetchEndsInTime() bool {
+	limit := s.consumer.timeouts.prefetchWaitLimit()
+	limitsDeliveries := s.caps.Attempts && s.caps.NativeLimit > 0
+	if limitsDeliveries && s.caps.Order == broker.OrderKey {
+		limit = min(limit, maxGroupPrefetchWait)
+	}
+	return s.consumer.prefetchWait() < limit
+}
+
+// renewPrefetch restarts the flow. A failed message stays unacknowledged until the broker accepts its copy, so while
+// the broker accepts none, such messages can fill the prefetch and stop all deliveries. The new flow's prefetch does
+// not count them.
+func (d *dispatcher) renewPrefetch(ctx context.Context) error {
+	if d.session.singleActive.pauseHandsOver() {
+		if j := d.receiveInTransit(ctx); j != nil {
+			return d.dispatch(ctx, j) // or it would run beside the next consumer, which takes over at the pause
+		}
+	}
+	if err := d.pauseAndBuffer(ctx); err != nil {
+		return err
+	}
+	d.adaptive.reset() // back to its first size
+	return d.startFlow(ctx, d.mode)
+}
+
+// maxUnsettled is the most deliveries that the session can have at once.
+func (s *consumerSession) maxUnsettled() int {
+	current := s.consumer.copies.PrefetchSize() // may have grown beyond the setting
+	prefetch := max(s.consumer.cfg.Prefetch, current)
+	if limiter, ok := s.driver.(optional.Limiter); ok { // the source may have a limit of its own; 0 is none
+		return min(cmp.Or(limiter.MaxUnsettled(), prefetch), prefetch)
+	}
+	return prefetch
+}
+
+// bypassStuckCopies keeps the consumer going while the broker accepts no copies. It wakes whoever waits for messages
+// that are now stuck. If those fill much of the prefetch, it also wakes the dispatcher to start a new prefetch, against
+// which they do not count. A dispatcher that is halted (by a pause, an outage or the brake) has no prefetch to renew,
+// and each wake-up would restart its timers.
+func (s *consumerSession) bypassStuckCopies() {
+	s.consumer.counts.recheckWaiters()
+	if s.consumer.copies.NeedsLargerPrefetch() && !s.consumer.halted() {
+		s.consumer.wakeDispatcher()
 	}
 }

@@ -1,20 +1,7 @@
 package engine
 
-// A running consumer has these goroutines:
-//
-//   - Run's caller opens one consumerSession after another, monitors it, and carries out the stop.
-//   - Each session's dispatcher receives deliveries, and makes a job for each: its state until it is settled.
-//   - Each running handler has a goroutine. With Concurrency 1, that is usually the dispatcher's.
-//   - enforceTimeouts cancels handlers that run for too long.
-//   - watchIdleHealth runs the health check, if there is one, while no messages come.
-//   - A report.Reporter talks to serve, if the consumer has its URL.
-//   - The driver calls job.onSettled and consumerSession.onNotice, which must not block.
-//   - Short-lived ones retry settlements, probe a dependency in an outage, and requeue messages at a stop.
-//
-// A session is one attachment to the queue. A failed message is usually settled by publishing a copy, which waits for a
-// retry, is held until a dependency is back, or is parked for a person. serve is the server behind the web console.
-
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +16,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/reconnect"
 	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
+
+// A running consumer has these goroutines:
+//
+//   - Run's caller opens one consumerSession after another, monitors it, and carries out the stop.
+//   - Each session's dispatcher receives deliveries, and makes a job for each: its state until it is settled.
+//   - Each running handler has a goroutine. With Concurrency 1, that is usually the dispatcher's.
+//   - enforceTimeouts cancels handlers that run for too long.
+//   - watchIdleHealth runs the health check, if there is one, while no messages come.
+//   - A report.Reporter talks to serve, if the consumer has its URL.
+//   - The driver calls job.onSettled and consumerSession.onNotice, which must not block.
+//   - Short-lived ones retry settlements, probe a dependency in an outage, and requeue messages at a stop.
+//
+// A session is one attachment to the queue. A failed message is usually settled by publishing a copy, which waits for a
+// retry, is held until a dependency is back, or is parked for a person. serve is the server behind the web console.
 
 // shutdownMargin is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and
 // for the session to be closed.
@@ -243,4 +245,92 @@ func (c *Consumer) redeclareTopology(since time.Time) {
 	if err != nil {
 		c.emit(Event{Kind: EventWarning, Err: err, Text: "the queues for retries, holds and parking could not be declared again"})
 	}
+}
+
+// consumerRun is the handle of a running consumer, which Run, Start and Stop share. A consumer runs only once.
+type consumerRun struct {
+	execute func()
+	stop    context.CancelFunc
+	ended   chan struct{}
+	err     error // set before ended is closed
+}
+
+func (c *Consumer) claimRun(ctx context.Context) (*consumerRun, error) {
+	ctx, stop := context.WithCancel(ctx)
+	run := &consumerRun{stop: stop, ended: make(chan struct{})}
+	run.execute = func() {
+		defer close(run.ended)
+		defer stop()
+		run.err = c.consume(ctx)
+	}
+	if !c.run.CompareAndSwap(nil, run) {
+		stop()
+		return nil, errors.New("holdfast: Run was called before, or Start; make a new consumer")
+	}
+	return run, nil
+}
+
+// Start runs the consumer in the background, and returns once it is attached. ctx limits only the start.
+func (c *Consumer) Start(ctx context.Context) error {
+	run, err := c.claimRun(context.WithoutCancel(ctx))
+	if err != nil {
+		return err
+	}
+	attached := c.status.whenAttached()
+	go run.execute()
+	select {
+	case <-attached:
+		return nil
+	case <-run.ended:
+		return cmp.Or(run.err, fmt.Errorf("holdfast: consumer of %q was stopped before it was attached", c.cfg.Queue))
+	case <-ctx.Done():
+	}
+	reason := cmp.Or(c.status.snapshot().Err, "the broker has not answered")
+	run.stop()
+	<-run.ended
+	return fmt.Errorf("holdfast: consumer of %q is not attached: %w: %s", c.cfg.Queue, ctx.Err(), reason)
+}
+
+// Stop ends the consumer, and waits for that until ctx ends.
+func (c *Consumer) Stop(ctx context.Context) error {
+	run := c.run.Load()
+	if run == nil {
+		return nil
+	}
+	run.stop()
+	select {
+	case <-run.ended:
+		return run.err
+	case <-ctx.Done():
+		return fmt.Errorf("holdfast: consumer of %q is still stopping: %w", c.cfg.Queue, ctx.Err())
+	}
+}
+
+// declaration returns Declare, for a queue that can keep the order that c asks for.
+func (c Config) declaration() *broker.Declaration {
+	if c.Declare == nil || !c.StrictOrder {
+		return c.Declare
+	}
+	d := *c.Declare
+	d.Ordered = true
+	return &d
+}
+
+// declareQueue makes the consumer's declaration. Its warnings are not repeated after a reconnect.
+func (c *Consumer) declareQueue(ctx context.Context) error {
+	// On some brokers the consumer, and not the broker, selects the messages that match the bindings.
+	if filterer, ok := c.broker.(optional.Filterer); ok && c.cfg.Declare != nil {
+		if err := filterer.SetFilter(c.cfg.Queue, *c.cfg.Declare); err != nil {
+			return err
+		}
+	}
+	ctx = declarelog.With(ctx, declarelog.Log{
+		Created: func(text string) { c.emit(Event{Kind: EventDeclared, Text: text}) },
+		Warning: func(text string) {
+			if !c.status.attachedOnce() {
+				c.emit(Event{Kind: EventWarning, Text: text})
+			}
+		},
+	})
+	return optional.Declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration())
 }

@@ -1,16 +1,5 @@
 package engine
 
-// A failed message normally waits for its next attempt in the broker, as a copy in a delay queue. The copy has failure
-// headers (a [broker.Capture]) with its error and counts. Apart from StrictOrder, two cases keep the message in the
-// consumer instead, unacknowledged and without occupying a handler:
-//
-//   - It is too large for a copy with failure headers (retryUncopied).
-//   - The broker counts each delivery as an attempt, as SQS does, and giving the message back would cost it its
-//     position among the messages of its key, or bring it to the broker's own limit (decide.Decision.Kept).
-//
-// Both go through keep. After the delay, awaitDueRetry passes the message to the dispatcher, which runs it as a new
-// job.
-
 import (
 	"context"
 	"errors"
@@ -21,6 +10,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
 )
+
+// A failed message normally waits for its next attempt in the broker, as a copy in a delay queue. The copy has failure
+// headers (a [broker.Capture]) with its error and counts. Apart from StrictOrder, two cases keep the message in the
+// consumer instead, unacknowledged and without occupying a handler:
+//
+//   - It is too large for a copy with failure headers (retryUncopied).
+//   - The broker counts each delivery as an attempt, as SQS does, and giving the message back would cost it its
+//     position among the messages of its key, or bring it to the broker's own limit (decide.Decision.Kept).
+//
+// Both go through keep. After the delay, awaitDueRetry passes the message to the dispatcher, which runs it as a new
+// job.
 
 var errNoRoomForCopy = errors.New("a message is too large for a copy, and waits in the consumer for its next attempt")
 

@@ -1,10 +1,5 @@
 package engine
 
-// On Kafka, each partition has one reader. So a consumer whose calls all fail or hang blocks its partitions, although
-// another replica might work. This file hands them over: the consumer ends its session, which leaves the group, and it
-// attaches again, that is, opens a new session. That session joins the group only when there is reason to. Package
-// condition decides when.
-
 import (
 	"context"
 	"errors"
@@ -15,6 +10,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
+
+// On Kafka, each partition has one reader. So a consumer whose calls all fail or hang blocks its partitions, although
+// another replica might work. This file hands them over: the consumer ends its session, which leaves the group, and it
+// attaches again, that is, opens a new session. That session joins the group only when there is reason to. Package
+// condition decides when.
 
 // hangingGrace is the longest that a handover waits for running handlers if their calls hang.
 const hangingGrace = 2 * time.Second

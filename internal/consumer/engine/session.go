@@ -1,13 +1,5 @@
 package engine
 
-// A session is one attachment to the queue. Its dispatcher is the goroutine that receives deliveries and starts the
-// handlers. A failed message is usually settled by publishing a copy, and stays unacknowledged until the broker has
-// stored that. The copy is "stuck" while the broker accepts none. Some brokers count a delivery that ends without a
-// settlement, which is called a crash here. To requeue a message is to return it to the queue without running it.
-//
-// A handover is for Kafka: a consumer that cannot work, as in an outage or when its calls all fail, leaves its group,
-// so that other replicas get its partitions. It is then "absent" until it joins again.
-
 import (
 	"cmp"
 	"context"
@@ -19,9 +11,16 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 )
+
+// A session is one attachment to the queue. Its dispatcher is the goroutine that receives deliveries and starts the
+// handlers. A failed message is usually settled by publishing a copy, and stays unacknowledged until the broker has
+// stored that. The copy is "stuck" while the broker accepts none. Some brokers count a delivery that ends without a
+// settlement, which is called a crash here. To requeue a message is to return it to the queue without running it.
+//
+// A handover is for Kafka: a consumer that cannot work, as in an outage or when its calls all fail, leaves its group,
+// so that other replicas get its partitions. It is then "absent" until it joins again.
 
 const (
 	sessionProbeInterval = 15 * time.Second       // how often the broker is asked whether the session is still attached
@@ -196,16 +195,6 @@ func (s *consumerSession) mayPause() bool {
 	return !wantsOrder || s.caps.Order != broker.OrderQueue || s.singleActive.pauseHandsOver()
 }
 
-// maxUnsettled is the most deliveries that the session can have at once.
-func (s *consumerSession) maxUnsettled() int {
-	current := s.consumer.copies.PrefetchSize() // may have grown beyond the setting
-	prefetch := max(s.consumer.cfg.Prefetch, current)
-	if limiter, ok := s.driver.(optional.Limiter); ok { // the source may have a limit of its own; 0 is none
-		return min(cmp.Or(limiter.MaxUnsettled(), prefetch), prefetch)
-	}
-	return prefetch
-}
-
 // awaitInFlight waits until at most n deliveries are in flight, or until limit has passed. It ignores deliveries that
 // only wait for the broker to accept their copies again, because their handlers have returned.
 func (s *consumerSession) awaitInFlight(ctx context.Context, n int, limit time.Duration) error {
@@ -250,13 +239,57 @@ func (s *consumerSession) abandon(n int) {
 	}
 }
 
-// bypassStuckCopies keeps the consumer going while the broker accepts no copies. It wakes whoever waits for messages
-// that are now stuck. If those fill much of the prefetch, it also wakes the dispatcher to start a new prefetch, against
-// which they do not count. A dispatcher that is halted (by a pause, an outage or the brake) has no prefetch to renew,
-// and each wake-up would restart its timers.
-func (s *consumerSession) bypassStuckCopies() {
-	s.consumer.counts.recheckWaiters()
-	if s.consumer.copies.NeedsLargerPrefetch() && !s.consumer.halted() {
-		s.consumer.wakeDispatcher()
+const (
+	// saturatedPolls is for how many polls in a row the handlers must be busy. If they keep up with the traffic, some
+	// poll finds them idle.
+	saturatedPolls = 15
+	// saturatedPercent is how many of the handlers must be busy. Some are always between two messages.
+	saturatedPercent = 90
+
+	// saturatedCalls is how many messages each handler must finish meanwhile. A few long calls are no backlog.
+	saturatedCalls = 10
+
+	// minSaturatedCall is the time below which a call is too short for more handlers to help.
+	minSaturatedCall = time.Millisecond
+)
+
+// saturationWatch warns, once, if a consumer has a backlog and would be faster with a higher Concurrency. Run's
+// goroutine owns it, and polls it once a second.
+type saturationWatch struct {
+	polls      int   // how many in a row found the handlers busy
+	doneBefore int64 // how many messages were done before the first of those
+	reported   bool
+}
+
+func (w *saturationWatch) poll(s *consumerSession) {
+	c := s.consumer
+	if w.reported || s.needsOneHandler() {
+		return
 	}
+	done := c.counts.snapshot().Done
+	if 100*c.slots.ActiveCalls() < saturatedPercent*c.cfg.Concurrency {
+		w.polls = 0
+		w.doneBefore = done
+		return
+	}
+	w.polls++
+	hadFewCalls := done-w.doneBefore < int64(saturatedCalls*c.cfg.Concurrency)
+	if w.polls < saturatedPolls || hadFewCalls || c.slots.AvgDuration() < minSaturatedCall {
+		return
+	}
+	w.reported = true
+	c.emit(Event{Kind: EventWarning, Text: "the concurrency limits this consumer: all its handlers stay busy while messages wait; " +
+		"if more may run at once, raise Concurrency (--concurrency), and keep the order of each key with OrderBy (--order-by)"})
+}
+
+// needsOneHandler reports whether the whole queue is meant to run in order.
+func (s *consumerSession) needsOneHandler() bool {
+	cfg := &s.consumer.cfg
+	switch {
+	case s.maxUnsettled() == 1: // only one message at a time can arrive
+		return true
+	case s.caps.SingleActive && cfg.OrderBy == nil:
+		return true
+	}
+	return cfg.StrictOrder && s.ordersWholeQueue()
 }

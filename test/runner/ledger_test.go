@@ -114,7 +114,7 @@ func TestLedgerRecordsNoRunThatDoesNotStandForItsCommit(t *testing.T) {
 	interrupt()
 	must(t, l.record(interrupted, &result{part: "a"}))
 	must(t, l.record(t.Context(), &result{part: "b", notRun: []string{"kafka4: it is not installed (test/kafka)"}}))
-	must(t, l.record(t.Context(), &result{part: "c", notRun: []string{"mutation x: its test TestX was skipped (outbox)"}}))
+	must(t, l.record(t.Context(), &result{part: "c", notRun: []string{"required test TestX: skipped (outbox)"}}))
 	wantSkipped(t, "after an interrupt and a lack", "")
 
 	must(t, os.WriteFile("new.go", nil, 0o600))

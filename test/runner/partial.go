@@ -36,7 +36,7 @@ func isAbout(line, name string) bool {
 
 // isForLackOfSomething is false for a line about a test that runs only on request.
 func isForLackOfSomething(line string) bool {
-	names := append(slices.Collect(maps.Keys(prerequisites)), "mutation")
+	names := append(slices.Collect(maps.Keys(prerequisites)), "required test")
 	return slices.ContainsFunc(names, func(name string) bool { return isAbout(line, name) })
 }
 

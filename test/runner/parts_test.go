@@ -92,7 +92,7 @@ func TestMakeTestNeedsOnlyGo(t *testing.T) {
 
 func TestOnlyTheSecondTierRunsWhatNeedsMoreThanGo(t *testing.T) {
 	t.Chdir("../..")
-	for _, test := range []mutationTest{
+	for _, test := range []requiredTest{
 		{Folder: "internal/operations/csvlist", Name: "TestPythonReadsEachValue"},
 		{Folder: "cmd/holdfast/cli/sidecar", Name: "TestWorker_gets_and_returns_any_bytes"},
 		{Folder: "cmd/holdfast/cli/sidecar", Name: "TestExampleWorkers_give_their_verdicts"},

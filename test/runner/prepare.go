@@ -23,7 +23,7 @@ All else goes to a cache, by default ~/.cache/holdfast. docs/dev/testing.md#remo
 func prepare(ctx context.Context, out *progress, chosen []part) ([]part, error) {
 	fmt.Fprintln(out, "Compiling the tests. The first time, this takes several minutes.")
 	defer out.begin("compiling")()
-	chosen, err := withMutationTests(ctx, chosen)
+	chosen, err := withRequiredTests(chosen)
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,7 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
+	_ "embed"
 	"errors"
 	"fmt"
 	"os"
@@ -12,26 +11,39 @@ import (
 	"strings"
 )
 
-// lossPart gets the tests of the mutations that no other step of the two tiers runs.
+// lossPart gets the required tests that no other step of the two tiers runs.
 const lossPart = "loss"
 
-// mutationTest is the test that catches a mutation of test/mutations.
-type mutationTest struct{ Mutation, Folder, Name string }
+const requiredTestFile = "test/runner/required_tests.txt"
 
-func listMutationTests(ctx context.Context) (tests []mutationTest, err error) {
-	cmd := command(ctx, nil, "go", "run", "./test/mutations", "-tests")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("listing the tests of the mutations: %w", err)
-	}
-	err = json.Unmarshal(out, &tests)
-	return tests, err
+//go:embed required_tests.txt
+var requiredTestList string
+
+// requiredTest is a test or a subtest that guards a guarantee. The parts choose tests by patterns, so without this list
+// a rename could take it out of CI unnoticed.
+type requiredTest struct {
+	Folder, Name string
+	OutsideCI    bool // it needs RocketMQ or a cluster, which only make test-all starts
 }
 
-// withMutationTests returns the chosen parts, each with its share of these tests.
-func withMutationTests(ctx context.Context, chosen []part) ([]part, error) {
-	tests, err := listMutationTests(ctx)
+func parseRequiredTests(list string) (tests []requiredTest, err error) {
+	for line := range strings.Lines(list) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || strings.HasPrefix(line, "#") {
+			continue
+		}
+		outsideCI := len(fields) == 3 && slices.Contains([]string{"needs-rocketmq", "needs-cluster"}, fields[2])
+		if len(fields) != 2 && !outsideCI {
+			return nil, fmt.Errorf("%s: want FOLDER TEST [needs-rocketmq|needs-cluster], got %q", requiredTestFile, line)
+		}
+		tests = append(tests, requiredTest{Folder: fields[0], Name: fields[1], OutsideCI: outsideCI})
+	}
+	return tests, nil
+}
+
+// withRequiredTests returns the chosen parts, each with its share of these tests.
+func withRequiredTests(chosen []part) ([]part, error) {
+	tests, err := parseRequiredTests(requiredTestList)
 	if err != nil {
 		return nil, err
 	}
@@ -44,14 +56,17 @@ func withMutationTests(ctx context.Context, chosen []part) ([]part, error) {
 	return chosen, nil
 }
 
-// assignTests gives each test to a step of the two tiers that runs all of it, or else to a new step of lossPart.
-func assignTests(all []part, tests []mutationTest) []part {
+// assignTests gives each test of CI to a step of the two tiers that runs all of it, or else to a new step of lossPart.
+func assignTests(all []part, tests []requiredTest) []part {
 	all = slices.Clone(all)
 	for i := range all {
 		all[i].steps = slices.Clone(all[i].steps)
 	}
 	var added []step
 	for _, t := range tests {
+		if t.OutsideCI {
+			continue
+		}
 		if s := findStep(all, t); s != nil {
 			s.mustPass = append(s.mustPass, t)
 			continue
@@ -70,7 +85,7 @@ func assignTests(all []part, tests []mutationTest) []part {
 	return all
 }
 
-func findStep(all []part, t mutationTest) *step {
+func findStep(all []part, t requiredTest) *step {
 	for _, p := range all {
 		for i, s := range p.steps {
 			if p.in&everyChange != 0 && p.hasServerOf(t.Name) && s.runsAllOf(t) {
@@ -81,7 +96,7 @@ func findStep(all []part, t mutationTest) *step {
 	return nil
 }
 
-func exactPattern(tests []mutationTest) string {
+func exactPattern(tests []requiredTest) string {
 	var alternatives []string
 	for _, t := range tests {
 		alternatives = append(alternatives, "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name), "/", "$/^")+"$")
@@ -113,7 +128,7 @@ func (s step) hasFolder(folder string) bool {
 }
 
 // runsAllOf reports whether the step runs a test with all its subtests.
-func (s step) runsAllOf(t mutationTest) bool {
+func (s step) runsAllOf(t requiredTest) bool {
 	selects := func(pattern string) bool {
 		return strings.Count(pattern, "/") <= strings.Count(t.Name, "/") && commonLevelsMatch(pattern, t.Name)
 	}
@@ -131,9 +146,9 @@ func commonLevelsMatch(pattern, test string) bool {
 	return true
 }
 
-// checkMutationTests fails if a test does not exist, as after a rename. One that was skipped goes into the list of what
+// checkRequiredTests fails if a test does not exist, as after a rename. One that was skipped goes into the list of what
 // did not run, since this machine may lack its server, unless it has passed on a stand-in.
-func (w *eventWriter) checkMutationTests(tests []mutationTest) (err error) {
+func (w *eventWriter) checkRequiredTests(tests []requiredTest) (err error) {
 	for _, t := range tests {
 		nearest := t.Name
 		for w.ended[nearest] == "" && nearest != "." {
@@ -142,9 +157,9 @@ func (w *eventWriter) checkMutationTests(tests []mutationTest) (err error) {
 		switch {
 		case w.ended[nearest] == "skip" && w.ended[onStandIn(t.Name)] == "pass":
 		case w.ended[nearest] == "skip":
-			w.result.notRun = append(w.result.notRun, fmt.Sprintf("mutation %s: its test %s was skipped (%s)", t.Mutation, t.Name, t.Folder))
+			w.result.notRun = append(w.result.notRun, fmt.Sprintf("required test %s: skipped (%s)", t.Name, t.Folder))
 		case nearest != t.Name:
-			err = errors.Join(err, fmt.Errorf("%s has no test %s: correct the mutation %s in test/mutations", t.Folder, t.Name, t.Mutation))
+			err = errors.Join(err, fmt.Errorf("%s has no test %s: restore it, or correct its name in %s", t.Folder, t.Name, requiredTestFile))
 		}
 	}
 	return err

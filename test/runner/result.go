@@ -33,7 +33,7 @@ func (r *result) fail(what, output string) {
 func requiredNames(chosen []part) []string {
 	names := splitList(os.Getenv("HOLDFAST_REQUIRE"))
 	if os.Getenv("CI") != "" {
-		names = append(names, "race detector", "axe-core", "mutation", "python3", "node", "git")
+		names = append(names, "race detector", "axe-core", "required test", "python3", "node", "git")
 		for _, p := range chosen {
 			names = append(names, p.needs...)
 		}

@@ -53,7 +53,7 @@ func TestOnlyATurnReducesTheTables(t *testing.T) {
 	}
 }
 
-// The two tiers run the test of every mutation.
+// The two tiers run the required tests.
 func TestNoTurnReducesTheTwoTiers(t *testing.T) {
 	whole := scope{}.apply(parts)
 	for turn := range turnsOfACycle {
@@ -65,24 +65,24 @@ func TestNoTurnReducesTheTwoTiers(t *testing.T) {
 	}
 }
 
-func TestEachTurnRunsTheLooksThatMutationsName(t *testing.T) {
+func TestEachTurnRunsTheRequiredLooks(t *testing.T) {
 	t.Chdir("../..")
-	tests, err := listMutationTests(t.Context())
+	tests, err := parseRequiredTests(requiredTestList)
 	must(t, err)
-	tests = slices.DeleteFunc(tests, func(test mutationTest) bool { return test.Folder != "test/looks" })
+	tests = slices.DeleteFunc(tests, func(test requiredTest) bool { return test.Folder != "test/looks" })
 	if len(tests) == 0 {
-		t.Fatal("no mutation names a test of test/looks")
+		t.Fatal("no test of test/looks is required")
 	}
 	for _, test := range tests {
 		if strings.HasPrefix(test.Name, "TestRabbitMQ") {
-			t.Errorf("the mutation %s names a cell that may wait for its turn: add the cell to TestSampleCells", test.Mutation)
+			t.Errorf("the required cell %s may wait for its turn: add it to TestSampleCells", test.Name)
 		}
 		for turn := range turnsOfACycle {
 			runs := func(p part) bool {
 				return p.in&makeTestAll != 0 && p.hasServerOf(test.Name) && slices.ContainsFunc(p.steps, func(s step) bool { return s.runsAllOf(test) })
 			}
 			if !slices.ContainsFunc(scope{reduced: true, turn: turn}.apply(parts), runs) {
-				t.Errorf("turn %d lacks %s, which the mutation %s names", turn, test.Name, test.Mutation)
+				t.Errorf("turn %d lacks the required test %s", turn, test.Name)
 			}
 		}
 	}

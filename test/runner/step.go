@@ -32,7 +32,7 @@ type step struct {
 	args     string // flags that its packages define, separated by spaces
 	turnArgs string // replace args in a reduced run
 
-	mustPass   []mutationTest // withMutationTests sets them
+	mustPass   []requiredTest // withRequiredTests sets them
 	binaries   []testBinary   // linkTests sets them
 	standInRun string         // machine.fit sets it; it continues run, but may select nothing
 }
@@ -66,7 +66,7 @@ func (s step) execute(ctx context.Context, env []string, r *result) error {
 	if len(r.failures) > failures || len(extra) > 0 { // these flags may choose other tests
 		return nil
 	}
-	return errors.Join(events.checkSelected(s.run), events.checkMutationTests(s.mustPass))
+	return errors.Join(events.checkSelected(s.run), events.checkRequiredTests(s.mustPass))
 }
 
 // goTestFlags are the flags that a test binary knows only with the prefix "test.".

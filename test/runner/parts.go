@@ -71,6 +71,11 @@ const (
 		"^TestStatus_|^TestTrial_|^TestKeepTrying_|^TestPlan_does_not_repeat_|^TestPlan_does_not_put_|^TestPlan_is_continued_|^TestPlan_learns_"
 )
 
+// make test runs test/failures without these tests. The pattern for subtests comes last, because go test obeys only the
+// first alternative that matches a name, even in part.
+const failuresOnPostgres = "^TestErase_leaves_nothing_in_any_PostgreSQL_column$|^TestPlan_is_continued_while_its_server_is_frozen$|" +
+	"^TestServer_loses_nothing_and_complains_while_the_database_is_gone$|^TestServer_that_starts_after_an_outage_|./^postgres$"
+
 var (
 	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}
 	kafkas              = []string{"kafka3", "kafka4"}
@@ -260,6 +265,9 @@ var parts = []part{
 		{packages: "./test/layouts", run: "^TestJetStream$" + consoleOfHeld},
 		{packages: "./test/onebug", run: "^TestTopicOnJetStream$|^TestSpellingsOnTheEmbeddedBroker$"},
 		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
+	}},
+	{name: "failures-sqlite", in: makeTest, cores: 0.5, steps: []step{
+		{packages: "./test/failures", skip: failuresOnPostgres},
 	}},
 	{name: "core", in: makeTest, cores: 0.5, steps: withOnlyGo(raceSteps)},
 	{name: "unit-slow", in: makeTestAll, steps: []step{

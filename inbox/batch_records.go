@@ -22,12 +22,6 @@ type batchRecorder interface {
 	RecordInboxMany(ctx context.Context, records []store.Handled) (was []store.Handled, err error)
 }
 
-// plainBatchRecorder does the same, but only says which records were new. A transaction type that the user has written
-// may have only this method.
-type plainBatchRecorder interface {
-	RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error)
-}
-
 // splitRepeatedIDs separates the first message with each id from the later ones. A later one must wait for another
 // round, because it is a duplicate only if the first is applied.
 func splitRepeatedIDs(items []batchItem) (distinct, repeated []batchItem) {
@@ -60,15 +54,11 @@ func recordBatch(ctx context.Context, tx store.InboxTx, items []batchItem) (fres
 	return fresh, err
 }
 
-// recordAll writes the records in the fastest way that tx offers. first[i] is true if records[i] was new. If tx returns
-// the records of duplicates, it warns of those that came from another queue or with another type, since those may be
-// different messages that share an id.
+// recordAll writes the records in the fastest way that tx offers. first[i] is true if records[i] was new. It warns of
+// duplicates that came from another queue or with another type, since those may be different messages that share an id.
 func recordAll(ctx context.Context, tx store.InboxTx, records []store.Handled) (first []bool, err error) {
-	switch recorder := tx.(type) {
-	case batchRecorder:
+	if recorder, ok := tx.(batchRecorder); ok {
 		return recordTogether(ctx, recorder, records)
-	case plainBatchRecorder:
-		return recorder.RecordInboxBatch(ctx, records)
 	}
 	for _, record := range records {
 		isFirst, was, err := tx.RecordInbox(ctx, record)

@@ -78,7 +78,7 @@ func classifyPublishError(err error) (publishEffect, store.Class) {
 		return effectRefused, store.ClassRefused
 	case errors.Is(err, broker.ErrClosed), errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
 		return effectUnsent, store.ClassNone
-	default: // also errInDoubt, the batch's refusal to repeat a try with an unknown outcome
+	default:
 		return effectUnknown, store.ClassUnknown
 	}
 }
@@ -129,9 +129,7 @@ func decide(route Route, row *store.Row, confirmed uint32, err error) store.Outc
 			outcome.Error = storableErrorText(fmt.Errorf("refused %d times: %w", row.Refusals+1, err))
 		}
 	case effectUnknown:
-		// Unknown adds one to the row's count of unknown outcomes. errInDoubt is about an earlier try, which is already
-		// counted.
-		outcome.Unknown = !errors.Is(err, errInDoubt)
+		outcome.Unknown = true
 		outcome.State = store.Pending
 		outcome.Wait = repeatWait(row.Unknowns)
 		if row.Leave {

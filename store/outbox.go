@@ -272,10 +272,6 @@ type Claim struct {
 	// claimed: a failover may have lost the outcomes of rows that were claimed under these leases, and those rows must
 	// be settled first. Zero accepts any server.
 	Started time.Time
-
-	// LeaveAll sets [Entry.Leave] on the claimed rows for good, so that no relay repeats
-	// them if this one dies.
-	LeaveAll bool
 }
 
 // Outcome is the result that a relay records for a row that it has claimed.

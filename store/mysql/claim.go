@@ -135,15 +135,12 @@ func (cl *claim) isBehindLocked(r candidate) bool {
 }
 
 // markPublishingSQL claims the rows whose seqs are in a JSON array. %s becomes the token of each row's lease, a number
-// that grows whenever the lane changes hands. The other parameters are the relay, and the claim's LeaveAll, Strict and
-// LeaveAll again.
+// that grows whenever the lane changes hands. The other parameters are the relay and the claim's Strict.
 //
-// If its relay dies, a row with the column leave_unknown fails, instead of being published again. LeaveAll sets that
-// column on all claimed rows. With Strict, these rows also get the column holds, which keeps the later rows of their
-// ordering key waiting in that case. LeaveAll is passed twice because rowsBySeq is a join, whose assignments run in any
-// order: holds cannot rely on the new value of leave_unknown.
+// If its relay dies, a row with the column leave_unknown fails, instead of being published again. With Strict, such a
+// row also gets the column holds, which keeps the later rows of its ordering key waiting in that case.
 const markPublishingSQL = `UPDATE ` + rowsBySeq + ` SET state = 'publishing', publishing_since = UTC_TIMESTAMP(6), relay = ?, token = %s,
-	holds = IF(leave_unknown OR ?, ? AND ordering_key <> '', holds), leave_unknown = leave_unknown OR ?`
+	holds = IF(leave_unknown, ? AND ordering_key <> '', holds)`
 
 // markPublishing claims the first rows, up to the one that reaches the byte limit.
 func (cl *claim) markPublishing(ctx context.Context, chosen []candidate) ([]store.Row, error) {
@@ -157,7 +154,7 @@ func (cl *claim) markPublishing(ctx context.Context, chosen []candidate) ([]stor
 	}
 	statement := fmt.Sprintf(markPublishingSQL, laneTokenSQL(cl.Leases))
 	relay := cl.Leases[0].Relay // all leases are of the same relay
-	err := cl.conn.exec(ctx, statement, jsonOf(seqs), relay, cl.LeaveAll, cl.Strict, cl.LeaveAll)
+	err := cl.conn.exec(ctx, statement, jsonOf(seqs), relay, cl.Strict)
 	if err != nil {
 		return nil, err
 	}

@@ -111,12 +111,6 @@ func (t *Tx) RecordInboxMany(ctx context.Context, records []store.Handled) (was 
 	return was, nil
 }
 
-// RecordInboxBatch is [Tx.RecordInboxMany], but says only which messages are new.
-func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error) {
-	was, err := t.RecordInboxMany(ctx, records)
-	return storesql.WhichAreNew(was), err
-}
-
 func compareKeys(a, b store.Handled) int {
 	return cmp.Or(cmp.Compare(a.Consumer, b.Consumer), cmp.Compare(a.ID, b.ID))
 }

@@ -21,7 +21,6 @@ package postgres
 //	$6, $11      the most rows of each lane, and the most bytes in all
 //	$10          whether the poll had to skip locked orphans; only then does the claim look for orphans
 //	$12          the server's start time at the relay's last heartbeat, or NULL for any
-//	$15          LeaveAll: set leave on all claimed rows
 //	$7           Strict: a row with leave that fails as an orphan keeps the later rows of its key waiting
 
 import (
@@ -138,16 +137,16 @@ const strictClaimMarker = `'no outcome yet, on a strict route'`
 // reaches the byte limit. The CTE light has those rows, and before is the size of all earlier ones. The window keeps
 // the order in which they were found, because an ORDER BY would need a sort.
 //
-// It also prepares for the death of the relay, which makes a row with leave (o.leave OR $15) fail:
+// It also prepares for the death of the relay, which makes a row with leave fail:
 //
 //   - Without Strict ($7), such a row stops being a holder, so that its failure does not block its key.
 //   - With Strict, a holder stays one, and any other such row with a key gets [strictClaimMarker].
 const markPublishingSQL = `, light AS (
 	SELECT seq, token FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM next) n WHERE before < $11
 )
-UPDATE {Outbox} o SET state = 'publishing', relay = $2, token = light.token, publishing_since = clock_timestamp(), leave = o.leave OR $15,
-	holds = o.holds AND ($7 OR NOT (o.leave OR $15)),
-	error = CASE WHEN $7 AND (o.leave OR $15) AND o.ordering_key <> '' AND NOT o.holds THEN ` + strictClaimMarker + ` ELSE o.error END
+UPDATE {Outbox} o SET state = 'publishing', relay = $2, token = light.token, publishing_since = clock_timestamp(),
+	holds = o.holds AND ($7 OR NOT o.leave),
+	error = CASE WHEN $7 AND o.leave AND o.ordering_key <> '' AND NOT o.holds THEN ` + strictClaimMarker + ` ELSE o.error END
 FROM light WHERE o.seq = light.seq
 RETURNING ` + rowColumns
 
@@ -182,7 +181,7 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 		b.Queue(s.sql(statement),
 			c.Destination, relay, lanes, writers.from, writers.xids, // $1 to $5
 			max(c.Limit, 0), c.Strict, tokens, floors.seqs, writers.hasLockedOrphans, // $6 to $10
-			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lastHolders, floors.holderSums, c.LeaveAll, // $11 to $15
+			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lastHolders, floors.holderSums, // $11 to $14
 		).Query(collectOutboxRows(&claimed))
 	})
 	// RETURNING promises no order.

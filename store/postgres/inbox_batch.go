@@ -41,9 +41,3 @@ func (l Layout) InSQLTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.In
 		return storesql.InTransaction(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.SQLTx(tx)) })
 	}
 }
-
-// RecordInboxBatch is [Tx.RecordInboxMany], but says only which messages are new.
-func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error) {
-	was, err := t.RecordInboxMany(ctx, records)
-	return storesql.WhichAreNew(was), err
-}

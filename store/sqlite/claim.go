@@ -42,14 +42,13 @@ SELECT seq, length(payload) FROM {outbox} WHERE destination = ?1 AND lane = ?2 A
 	AND EXISTS (SELECT 1 FROM {leases} WHERE lane = ?2 AND relay = ?3 AND token = ?4)
 ORDER BY refusals, seq LIMIT ?5`
 
-	// claimSQL marks the rows whose seqs are in the JSON array ?1 as claimed by relay ?2, under their lane's token. If
-	// ?4 (LeaveAll) is true, it sets leave on all of them.
+	// claimSQL marks the rows whose seqs are in the JSON array ?1 as claimed by relay ?2, under their lane's token.
 	//
 	// A row with leave fails if this relay dies, so its holds is decided in advance. If ?3 (Strict) is true, it becomes
 	// a holder, so that its key would stay blocked. Otherwise it stops being one, so that the later rows would go on.
 	claimSQL = `
 UPDATE {outbox} SET state = 'publishing', publishing_since = {now}, relay = ?2, token = (SELECT token FROM {leases} l WHERE l.lane = {outbox}.lane),
-	leave = leave OR ?4, holds = CASE WHEN leave OR ?4 THEN ?3 AND ordering_key <> '' ELSE holds END
+	holds = CASE WHEN leave THEN ?3 AND ordering_key <> '' ELSE holds END
 WHERE seq IN (SELECT value FROM json_each(?1)) RETURNING ` + rowColumns + `, payload`
 )
 
@@ -77,7 +76,7 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) (rows []store.Row, err
 			return nil
 		}
 		// All leases are of the same relay.
-		rows, err = queryAll(ctx, tx, "claiming", scanRow, s.sql(claimSQL), jsonOf(seqs), c.Leases[0].Relay, c.Strict, c.LeaveAll)
+		rows, err = queryAll(ctx, tx, "claiming", scanRow, s.sql(claimSQL), jsonOf(seqs), c.Leases[0].Relay, c.Strict)
 		return err
 	})
 	if err != nil {

@@ -50,7 +50,7 @@ func (d *database) expectAllWritesRefused(t *testing.T, on mysql.Execer, class e
 	ctx := t.Context()
 	tx := d.layout.Tx(on)
 	_, _, record := tx.RecordInbox(ctx, store.Handled{Consumer: "billing", ID: "1"})
-	_, batch := tx.RecordInboxBatch(ctx, []store.Handled{{Consumer: "billing", ID: "2"}})
+	_, batch := tx.RecordInboxMany(ctx, []store.Handled{{Consumer: "billing", ID: "2"}})
 	_, _, lock := tx.LockMark(ctx, "billing", "a")
 	for _, err := range []error{
 		record, batch, lock,
@@ -175,7 +175,11 @@ func TestDuplicatesAreFoundHoweverTheClientCountsRows(t *testing.T) {
 				}
 				want[i] = false
 			}
-			first, err := d.layout.Tx(tx).RecordInboxBatch(t.Context(), records)
+			stored, err := d.layout.Tx(tx).RecordInboxMany(t.Context(), records)
+			var first []bool
+			for _, h := range stored {
+				first = append(first, h.Duplicates == 0)
+			}
 			if err != nil || !slices.Equal(first, want) {
 				t.Errorf("clientFoundRows=%s: the batch has its first duplicate at %d, %v", foundRows, slices.Index(first, false), err)
 			}

@@ -112,3 +112,18 @@ func TestVersion5IsEnough(t *testing.T) {
 		p.addAsVersion3(t)
 	}
 }
+
+// claimAs takes lane 1 from whoever has it, settles what was left there, and claims.
+func claimAs(t *testing.T, s store.Outbox, relay string, c store.Claim) []store.Row {
+	t.Helper()
+	standing, err := s.Beat(t.Context(), store.Relay{ID: relay})
+	must(t, err)
+	c.Destination, c.Limit = newEntry(1).Destination, 10
+	c.Leases, err = s.Take(t.Context(), relay, standing.Leases[1:2])
+	must(t, err)
+	_, err = s.Look(t.Context(), relay, c.Leases)
+	must(t, err)
+	rows, err := s.Claim(t.Context(), c)
+	must(t, err)
+	return rows
+}

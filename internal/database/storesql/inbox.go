@@ -39,11 +39,3 @@ func PlaceValue(text string) any {
 	}
 	return text
 }
-
-// WhichAreNew says of each record, as the database has returned it, whether its message was new.
-func WhichAreNew(records []store.Handled) (first []bool) {
-	for _, h := range records {
-		first = append(first, h.Duplicates == 0)
-	}
-	return first
-}

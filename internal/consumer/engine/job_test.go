@@ -1,4 +1,4 @@
-package holdfast_test
+package engine_test
 
 import (
 	"context"

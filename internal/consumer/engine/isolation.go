@@ -13,13 +13,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/pending"
 )
 
-// If a message kills the process, the broker counts a crash against every message that was unacknowledged. A message
-// with several crashes is a suspect: it may be the cause, or it may only have been prefetched. This file runs suspects
-// apart from the other messages, so that the next crash counts against as few as possible. A message that reaches
-// Policy.Crashes is parked for a person. [flowMode] shows when the dispatcher isolates.
-//
-// A job is one delivery, and is pending until it may run. To requeue it is to give it back without counting a crash, if
-// need be as a copy with its counts in the headers. The flow is the stream of deliveries from the broker.
+// If a message kills the process, the broker counts a crash against every message that was unacknowledged. So a suspect
+// may be the cause, or it may only have been prefetched. This file runs suspects apart from the other messages, so that
+// the next crash counts against as few as possible. A message that reaches Policy.Crashes is parked. [flowMode] shows
+// when the dispatcher isolates.
 
 // isolationTimeout limits each of the two waits of an isolation: for the handlers that run before a suspect, and for
 // the suspect's own.

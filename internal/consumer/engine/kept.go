@@ -11,9 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
 )
 
-// A failed message normally waits for its next attempt in the broker, as a copy in a delay queue. The copy has failure
-// headers (a [broker.Capture]) with its error and counts. Apart from StrictOrder, two cases keep the message in the
-// consumer instead, unacknowledged and without occupying a handler:
+// A failed message normally waits for its next attempt in the broker, as a copy in a delay queue. Apart from
+// StrictOrder, two cases keep the message in the consumer instead, unacknowledged and without occupying a handler:
 //
 //   - It is too large for a copy with failure headers (retryUncopied).
 //   - The broker counts each delivery as an attempt, as SQS does, and giving the message back would cost it its

@@ -17,8 +17,7 @@ import (
 // handlers wait for the network, and shrinks when they fall behind. Package prefetch chooses the size. This file gives
 // it the measurements, and restarts the flow with the size that it has chosen.
 //
-// The flow is the stream of deliveries from the broker. When the process dies, the broker counts a crash against every
-// prefetched message, and a message with Policy.Crashes of them is parked for a person. So after a crash the consumer
+// When the process dies, the broker counts a crash against every prefetched message. So after a crash the consumer
 // prefetches nothing, and then only a little (flowRecovery): see [flowMode].
 
 const (

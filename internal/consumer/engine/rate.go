@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// Two things can limit the rate of calls: ConsumerConfig.Rate, and a limit that an operator sets through holdfast serve
-// (the web console) while the consumer runs. Each call first reserves a time, and waits for it.
+// Two things can limit the rate of calls: ConsumerConfig.Rate, and a limit that an operator sets through serve while
+// the consumer runs. Each call first reserves a time, and waits for it.
 
 // maxRateWait is how long an operator's limit may keep a delivery waiting. A broker takes back those that wait much longer.
 const maxRateWait = 10 * time.Minute

@@ -30,9 +30,6 @@ import (
 //   - A report.Reporter talks to serve, if the consumer has its URL.
 //   - The driver calls job.onSettled and consumerSession.onNotice, which must not block.
 //   - Short-lived ones retry settlements, probe a dependency in an outage, and requeue messages at a stop.
-//
-// A session is one attachment to the queue. A failed message is usually settled by publishing a copy, which waits for a
-// retry, is held until a dependency is back, or is parked for a person. serve is the server behind the web console.
 
 // shutdownMargin is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and
 // for the session to be closed.

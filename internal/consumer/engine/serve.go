@@ -15,9 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 )
 
-// A consumer can report to holdfast serve, the server behind the console. It posts its state at intervals, and each
-// answer carries an operator's settings: a pause, a rate limit, or a time without the brake, which pauses a consumer
-// when most messages fail.
+// A consumer can report to serve. It posts its state at intervals, and each answer carries an operator's settings: a
+// pause, a rate limit, or a time without the brake.
 
 // serveLink is a consumer's state for its reports.
 type serveLink struct {

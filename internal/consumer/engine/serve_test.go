@@ -138,7 +138,7 @@ func TestSteering_passes_the_brake_for_a_while_and_reports_no_text(t *testing.T)
 			}
 		}
 	})
-	if strings.Contains(s.reports, "Quimby") || !strings.Contains(s.reports, "consumer_test.cardError") || !strings.Contains(s.reports, `"stopped":true`) {
+	if strings.Contains(s.reports, "Quimby") || !strings.Contains(s.reports, "engine_test.cardError") || !strings.Contains(s.reports, `"stopped":true`) {
 		t.Errorf("the reports are %s", s.reports)
 	}
 }

@@ -14,13 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 )
 
-// A session is one attachment to the queue. Its dispatcher is the goroutine that receives deliveries and starts the
-// handlers. A failed message is usually settled by publishing a copy, and stays unacknowledged until the broker has
-// stored that. The copy is "stuck" while the broker accepts none. Some brokers count a delivery that ends without a
-// settlement, which is called a crash here. To requeue a message is to return it to the queue without running it.
-//
-// A handover is for Kafka: a consumer that cannot work, as in an outage or when its calls all fail, leaves its group,
-// so that other replicas get its partitions. It is then "absent" until it joins again.
+// This file opens a session, and monitors it until it ends. A copy is "stuck" while the broker accepts none. After a
+// handover (see handover.go), the consumer is "absent" until it joins its group again.
 
 const (
 	sessionProbeInterval = 15 * time.Second       // how often the broker is asked whether the session is still attached

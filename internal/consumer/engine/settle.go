@@ -17,13 +17,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
-// To settle a delivery is to make its outcome (its [broker.Fate]) durable. For a retry, a hold or a park, the driver
-// usually publishes a copy with the failure headers, and acknowledges the original once the broker has confirmed that
-// copy. This file hands the outcome to the driver, and deals with the answer.
-//
-// A hold is a long wait for a dependency, a parked message is kept for a person, and a release returns the message to
-// its queue. A crash is a delivery that ended without a settlement. In the code, the failure headers are a
-// [broker.Capture]. j.strict is nil without StrictOrder, and its methods then do nothing.
+// For a retry, a hold or a park, the driver usually publishes a copy, and acknowledges the original once the broker has
+// confirmed that copy. This file builds the copy's failure headers, hands the outcome to the driver, and deals with the
+// answer. j.strict is nil without StrictOrder, and its methods then do nothing.
 
 // settle hands the job's outcome, j.decision, to the driver. It is called again if the broker refuses the settlement.
 func (j *job) settle() {
@@ -350,12 +346,6 @@ func (j *job) newEvent(kind EventKind, wait time.Duration, err error) Event {
 func (j *job) isTrackedRequeue() bool {
 	return j.decision.Fate == broker.FateRelease && (j.decision.Stamped || j.facts.BrokerCounts)
 }
-
-// A failed message travels as a copy with failure headers, which hold its error and its counts. In the code, those
-// headers are a [broker.Capture].
-//
-// The copy is retried after a delay, is held for longer, as when a dependency is down (Lap counts the holds), is parked
-// for a person, or is released straight back to its queue.
 
 // maxFirstError is smaller, because every later copy has to carry the first error.
 const maxFirstError = 512

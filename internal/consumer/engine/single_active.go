@@ -9,12 +9,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
 )
 
-// Some queues have a single active consumer: the broker serves one consumer at a time, which keeps the order. This file
-// keeps that order when the queue passes from this consumer to the next.
-//
-// That happens when this one stops or is halted. A consumer is halted during a pause by a person, during an outage, and
-// while its brake is on because most messages fail. It then stops the flow of deliveries by pausing its session. A slot
-// is the permission to run one handler, so the busy slots are the running handlers.
+// This file keeps the order of a queue with a single active consumer when that queue passes to the next consumer, which
+// happens when this one stops or is halted. Pausing the flow hands the queue over (pauseHandsOver), and the next
+// consumer could then overtake messages that are still here. So the consumer pauses only while no handler runs, and
+// runs a message that has arrived instead of requeueing it.
 
 // singleActiveRules answers all questions that depend on whether the queue has a single active consumer. On such a
 // queue, pausing the session activates the next consumer. Two rules follow: pause only when no handler runs, and run a

@@ -13,14 +13,8 @@ import (
 // session would return them too, but some brokers count that as a crash or an attempt of each. So this file requeues
 // them first, where that count would do harm.
 //
-// A crash is a delivery that ends without a settlement. A message with several is a suspect, and with more it is parked
-// for a person. A requeue avoids the count, if need be by publishing a copy that has the old counts in its headers. A
-// plain release gives the message itself back, and to abandon it is to leave it to the end of the session. The flow is
-// the stream of deliveries from the broker.
-//
-// On a queue with a single active consumer, the broker serves one consumer at a time, and stopping the flow hands the
-// queue to the next. s.singleActive.pauseHandsOver tests for such a queue. With Concurrency above 1, messages keep
-// coming there during the stop (receivesDuringStop), since each handler that ends makes room for one.
+// On a queue with a single active consumer and with Concurrency above 1, messages keep coming during the stop
+// (receivesDuringStop), since each handler that ends makes room for one.
 
 // stopGracefully takes no new messages, lets the running handlers finish, and waits until their messages are settled.
 // dispatched is closed when the dispatcher has ended.

@@ -21,16 +21,8 @@ import (
 // failed message waits in the consumer, and unsettled messages go back only with the end of the session, which keeps
 // their order. For the same reason, the prefetch never changes within a session.
 //
-// This file has the dispatcher. strict_queue.go holds the waiting messages, and the other files deal with their
-// retries, holds and crashes.
-//
-// A crash is a delivery that ended without a settlement. A message with several is a suspect, and runs alone. With
-// Policy.Crashes of them it is parked for a person, if it seems to be their cause. A consumer is halted during a pause,
-// during an outage, and while its brake is on because most messages fail. A probe is a message that tests for the brake
-// whether the service works again.
-//
-// A job is one delivery, and a slot is the permission to run one handler. The flow is the stream of deliveries from the
-// broker, of which up to the prefetch may be unsettled.
+// This file has the dispatcher, and finds the cause of crashes. strict_queue.go has the waiting messages, with their
+// retries and holds.
 
 // spareDeliveries is a margin below the broker's own delivery limit. A message that reaches it is parked, even if
 // earlier messages of its key are not done. Otherwise the broker would drop it.
@@ -341,7 +333,7 @@ func (s *strictDispatcher) warnIfFull() {
 	}
 }
 
-// A message that keeps killing the process must be parked for a person. Without StrictOrder, the broker's delivery
+// A message that keeps killing the process must be parked. Without StrictOrder, the broker's delivery
 // count shows which one that is, because innocent messages are given back without a count, if need be as copies. With
 // StrictOrder there are no such copies, and the count also rises with each deploy and with the crashes of other
 // messages. So here the count only makes a message a suspect.
@@ -350,8 +342,8 @@ func (s *strictDispatcher) warnIfFull() {
 // there before it starts, and taken out when it has ended. So a run that is still there has ended with the process, or
 // with its connection.
 //
-// A job is one attempt at a message. Its facts.Crashes begins as the broker's count, and [decide.Admit] parks it if that
-// has reached Policy.Crashes. So the rules here spare a message by lowering that number.
+// A job's facts.Crashes begins as the broker's count, and [decide.Admit] parks it if that has reached Policy.Crashes.
+// So the rules here spare a message by lowering that number.
 
 const (
 	// provenCrashes is how often the process must have died while a message ran alone. Once may be chance.

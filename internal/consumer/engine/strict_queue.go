@@ -245,17 +245,16 @@ func (q *strictQueue) close() {
 }
 
 // With StrictOrder, a failed message waits for its retry in the consumer, because a copy would return behind later
-// messages. This file keeps in memory what that copy's headers would have held.
+// messages. So the queue keeps in memory what that copy's headers would have held.
 //
-// A hold is a long wait for a dependency, and Lap counts them. A fate is the outcome of a delivery. A job is one attempt.
-// Its driverFacts are what the driver has said about the delivery, and its facts are derived from those for the policy,
-// which decides the fate.
+// Here a job is one attempt. Its driverFacts are what the driver has said about the delivery, and its facts are derived
+// from those for the policy.
 
 // retryState has a failed message's counts and the time of its next attempt.
 type retryState struct {
 	capture *broker.Capture // the failure headers
 	due     time.Time
-	held    bool // it waits in a hold that may end early: see order_strict_hold.go
+	held    bool // it waits in a hold that may end early
 	outage  bool // a dependency seems to be down, which a plain Hold does not say
 }
 

@@ -16,9 +16,6 @@ import (
 // Two timeouts limit a call. Policy.Timeout is the user's. The broker may have its own, such as RabbitMQ's consumer
 // timeout, after which it takes a message back without counting a failure. The consumer cannot read that one, so it
 // learns it when it first exceeds it.
-//
-// A slot is the permission to run one handler. A failed message is usually settled by publishing a copy, and stays
-// unacknowledged until the broker has stored that.
 
 type handlerSlot = slots.Slot[job]
 

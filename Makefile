@@ -7,6 +7,7 @@ vulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 
 module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
+binary  := bin/holdfast
 
 # The folder of each Go module, except in test data and in what was built or installed.
 not_source := -path './.*' -o -path ./bin -o -path ./dist -o -path ./test-logs -o -name testdata -o -name node_modules
@@ -121,7 +122,7 @@ vulnerabilities: ## look for known vulnerabilities; needs the network
 	go run $(vulncheck) ./...
 
 build: ## build bin/holdfast
-	go build -ldflags '-X $(module)/cmd/holdfast/cli.version=$(version)' -o bin/holdfast ./cmd/holdfast
+	go build -ldflags '-X $(module)/cmd/holdfast/cli.version=$(version)' -o '$(binary)' ./cmd/holdfast
 
 packages: ## build the packages for Python and Node, for this machine, into bin/packages; TARGETS=linux/amd64 adds platforms
 	rm -rf bin/packages

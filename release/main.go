@@ -159,8 +159,12 @@ func (r release) build(t target) (program, error) {
 }
 
 func (r release) compile(t target, to string) error {
-	_, err := run(t.env(), "go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w -X "+module+"/cmd/holdfast/cli.version="+r.tag, "-o", to, "./cmd/holdfast")
+	_, err := run(t.env(), "go", "build", "-trimpath", "-buildvcs=true", r.linkerFlags(), "-o", to, "./cmd/holdfast")
 	return err
+}
+
+func (r release) linkerFlags() string {
+	return "-ldflags=-s -w -X " + module + "/cmd/holdfast/cli.version=" + r.tag
 }
 
 // env overrides the settings of a machine that would change the binary.

@@ -1,6 +1,18 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
+
+// The linker ignores an -X whose variable does not exist. A release's other flags would compile everything again.
+func TestTheBinaryHasTheVersionOfItsRelease(t *testing.T) {
+	t.Chdir("..")
+	out, err := run(nil, "go", "run", release{tag: "v1.2.3"}.linkerFlags(), "./cmd/holdfast", "version")
+	if err != nil || !strings.HasPrefix(string(out), "holdfast v1.2.3,") {
+		t.Errorf("got %q, %v", out, err)
+	}
+}
 
 func TestNotes(t *testing.T) {
 	const changelog = "# Changelog\n\n## Unreleased\n\n- next\n\n## 1.2.0 - 2027-01-05\n\n### Added\n\n- [a page](docs/a.md), [a site](https://example.com)\n\n## [1.1.0]\n\n- old\n"

@@ -4,9 +4,28 @@ import (
 	"archive/zip"
 	"bytes"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"testing"
 )
+
+// The linker ignores an -X whose variable does not exist.
+func TestTheBinaryHasTheVersionOfItsPackage(t *testing.T) {
+	t.Chdir("../..")
+	binary, err := options{version: "v1.2.3", target: runtime.GOOS + "/" + runtime.GOARCH}.readOrBuildBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "holdfast.exe")
+	if err := os.WriteFile(path, binary, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command(path, "version").Output(); err != nil || !strings.HasPrefix(string(out), "holdfast v1.2.3,") {
+		t.Errorf("got %q, %v", out, err)
+	}
+}
 
 func TestPythonVersion(t *testing.T) {
 	for version, want := range map[string]string{

@@ -9,14 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// A group is the failed messages with one error, in any queue. Its title is that error, with # for each part that
-// differs between the messages.
-//
-// A [requestContext], rc, is one HTTP request. rc.storeFor limits the store to the queues in which the user has a role.
-// rc.user is who has signed in.
-
-// advisedGroup is a group as the console shows it: with advice on what to do, and with its held messages, which wait on
-// the broker for a later attempt and are not in the store.
+// advisedGroup is a group as the console shows it: with advice on what to do, and with its held messages.
 type advisedGroup struct {
 	failures.Group
 	Advice advice.Advice `json:"advice,omitzero"`

@@ -20,6 +20,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
+// This file finds out who has sent a request ([authenticator]), and which role they have for which queues
+// ([principal]).
+
 // authenticator finds out who has sent a request.
 type authenticator struct {
 	Access

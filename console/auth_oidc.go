@@ -14,7 +14,7 @@ import (
 )
 
 // This file signs users in with OpenID Connect's authorization code flow. [beginOIDC] sends the browser to the
-// provider, which sends it back to [finishOIDC]. auth_claims.go reads what the provider says about the user.
+// provider, which sends it back to [finishOIDC]. [claims] has what the provider says about the user.
 
 const (
 	signInCookie = "holdfast_sign_in"

@@ -14,8 +14,8 @@ import (
 )
 
 // A personal token lets the holdfast command or a script act as the user who has created it. Unlike a token of the
-// configuration, it is kept in the failure store, as a memo: a record that expires. Its rights are worked out at each
-// request, from the present grants and from the groups that its owner had. page_tokens.go creates and revokes tokens.
+// configuration, it is kept in the failure store, as a memo. Its rights are worked out at each request, from the
+// present grants and from the groups that its owner had.
 
 const (
 	personalTokenKind = storememo.PersonalToken

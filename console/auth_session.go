@@ -13,9 +13,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.w is the
-// ResponseWriter.
-
 const (
 	sessionCookie = "holdfast_session"
 	sessionKind   = storememo.Session
@@ -23,8 +20,7 @@ const (
 )
 
 // session is the stored record of a sign-in. It says who has signed in, and not what they may do, so that a changed
-// grant takes effect at once. It is kept in a memo, an expiring record of the store, under the digest of the cookie's
-// value.
+// grant takes effect at once. It is kept in a memo under the digest of the cookie's value.
 type session struct {
 	Name   string
 	Groups []string

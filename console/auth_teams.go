@@ -11,11 +11,8 @@ import (
 )
 
 // A user may have a role for only some source queues: for those with certain names, or for those that a team owns. This
-// file turns such permissions into a view of the failure store. That view enforces them, so a handler that uses it
+// section turns such permissions into a view of the failure store. That view enforces them, so a handler that uses it
 // does not find the messages of other queues.
-//
-// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks. rc.storeFor limits
-// the store to the queues in which the user has a role. rc.user is who has signed in.
 
 // indexTeams returns the index that finds a queue's team. It adds the mistakes of the teams, and of the permissions
 // that name one, to errs.

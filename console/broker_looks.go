@@ -10,9 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 )
 
-// The doctor checks a broker's settings and state. The program that runs the console, such as holdfast serve, polls
-// each broker for those checks, and passes the last result in as a [Look]. The functions here read those results, and
-// ask no broker themselves.
+// The program that runs the console, such as holdfast serve, polls each broker for the doctor's checks, and passes the
+// last result in as a [Look]. The functions here read those results, and ask no broker themselves.
 
 // Untaken is a parked or dead-letter queue that has messages, and that serve does not move into the failure store.
 type Untaken struct {

@@ -13,9 +13,6 @@ import (
 // The server that fills the failure store may be unable to write to it, as on a full disk. The store then stays as it
 // was, so the pages would go on saying that all is well. The server cannot record the problem in the store either. So
 // the console asks the server in its own process, and the functions here correct what the pages would say.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.cannotWrite is set while the server cannot write to its database. rc.isAPI says that the answer is JSON.
 
 // cannotWriteIncident returns nil if the server in this process can write, or if there is no such server.
 func (c *console) cannotWriteIncident() *incident.Incident {

@@ -1,18 +1,3 @@
-// Package console is the web console and the JSON API of a failure store: the database into which holdfast serve moves
-// messages that consumers could not process. That command includes the console. To mount it in your own server:
-//
-//	h, err := console.Handler(console.Config{Store: store, Access: access})
-//	mux.Handle("/failures/", http.StripPrefix("/failures", h))
-//
-// All its links are relative, so it works under any prefix. A [failures.Server] must run somewhere, to fill the store
-// and to carry out plans, which are the replays and discards that people ask for. See the manual's page on
-// [the console].
-//
-// To read the code, start with the table in routes.go and with a request's path in request.go. Most pages have a file
-// page_*.go, whose handler returns a struct. The API sends that struct as JSON, and a template in pages/ shows it. The
-// struct's exported methods, and its fields with the tag `json:"-"`, are for the template.
-//
-// [the console]: https://github.com/holdfast-mq/holdfast/blob/main/docs/fix/console.md
 package console
 
 import (
@@ -47,8 +32,8 @@ type Config struct {
 	// Access says who may use it. If it names no way to sign in, the console only answers requests from this machine.
 	Access Access
 
-	// Brokers let the console show backlogs, consumers and held messages, which wait on the broker for a later attempt.
-	// It asks the brokers only while somebody uses it.
+	// Brokers let the console show backlogs, consumers and held messages. It asks the brokers only while somebody uses
+	// it.
 	Brokers []Broker
 
 	// Look returns the result of the doctor's last poll. The doctor checks a broker for settings and states that lose

@@ -12,13 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-
 // editDiff returns the lines that show what a plan changes, without hidden values. Removed and added lines begin with -
 // and +. A user who does not operate the messages' queue gets none.
 func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([]string, error) {
-	// A plan is a stored replay. Its Edit is the new content of a single message. Without one, the plan may have rules
-	// that change each of its messages.
+	// A plan's Edit is the new content of a single message. Without one, the plan may have rules that change each of
+	// its messages.
 	if p.Edit == nil {
 		return rc.scopedStore.Plans.SampleDiff(rc.ctx, p.ID)
 	}

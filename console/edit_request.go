@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file turns the form of page_edit.go, or the same parameters from the API, into a plan that replays one failed
+// This section turns the submitted form, or the same parameters from the API, into a plan that replays one failed
 // message with changes. Nothing is sent until somebody starts that plan.
 
 func planEdit(rc *requestContext) (actionResult, error) { return rc.createPlan(editRequest) }

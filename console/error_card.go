@@ -14,12 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// The page of a queue has a card for each group, which is the failed messages with one error. A card shows a sample of
-// them: the stack frames, a body, and the values that they share. The messages lie in the failure store, or are held:
-// they wait on the broker for a later attempt.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.storeFor limits the store to the queues in which the user has a role. rc.user is who has signed in.
+// A group's card shows a sample of its messages: the stack frames, a body, and the values that they share. The messages
+// may be stored or held.
 
 const (
 	maxCardFrames       = 5    // stack frames of an error

@@ -11,10 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// This file turns a handler's error into a response: JSON for the API, and a page for a browser.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.isAPI says that the answer is JSON. rc.w is the ResponseWriter.
+// This section turns a handler's error into a response: JSON for the API, and a page for a browser.
 
 // httpError is an error with the status and the text that the user gets. Its cause goes only into the log. Without a
 // cause, nothing is logged.

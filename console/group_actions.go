@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
-// A group is the failed messages with one error. These handlers let an operator add notes to a group, join two groups
-// that have one cause, and split a group that hides several.
+// These handlers let an operator add notes to a group, join two groups that have one cause, and split a group that
+// hides several.
 
 // annotateGroup changes those notes of a group that the request has, and leaves the others.
 func annotateGroup(rc *requestContext) (actionResult, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// This file draws when the messages of a group have failed. A group is the failed messages with one error.
+// This section draws when the messages of a group have failed.
 
 // sparklineStep is how many minutes one bar of a sparkline covers. A sparkline is the small chart in a group's row.
 const sparklineStep = 5

@@ -11,11 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
-// After its last attempt, a message may be held: it waits in a hold queue on the broker, and is tried again later. The
-// failure store does not have such messages, but people count them as failed. So pages add them to the store's groups,
-// each of which is the messages with one error. held_reads.go reads the hold queues.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// The store does not have held messages, but people count them as failed. So pages add them to the store's groups.
 
 const (
 	// maxHeldForLists is the most held messages that are read for a page about many queues.

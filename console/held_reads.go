@@ -11,13 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Held messages wait for a later attempt in hold queues on the broker, and the failure store does not have them. To
-// learn their errors, the console asks a server, through the store, to read those queues. That is slow, and hides the
-// messages from their consumer meanwhile. So reads run in the background, and their results are cached. Start with
-// [requestContext.readHeld].
-//
-// A [requestContext], rc, is one HTTP request. rc.storeFor limits the store to the queues in which the user has a role.
-// rc.heldReads is a cache that all requests share. rc.isAPI says that the answer is JSON.
+// To learn the errors of held messages, the console asks a server, through the store, to read the hold queues. That is
+// slow, and hides the messages from their consumer meanwhile. So reads run in the background, and their results are
+// cached. Start with [requestContext.readHeld].
 
 const (
 	// heldReadWait is how long a page waits for a read. A slower read goes on, and the page's next update gets it.

@@ -17,9 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A held message waits in a hold queue on the broker, and returns to its source queue when its wait is over. Once the
-// service is fixed, an operator can resume the messages, which returns them at once. The console moves them itself,
-// within the request.
+// Once a service is fixed, an operator can resume its held messages, which returns them at once. The console moves them
+// itself, within the request.
 
 // resumeHold finds the queue that the request names, and resumes its held messages. The queue must be among the
 // broker's source queues, or be known to have held messages.

@@ -13,11 +13,8 @@ import (
 )
 
 // A double click or a client's retry must not run an action twice. So a POST may carry an idempotency key. The first
-// request with a key claims it by adding a memo, which is an expiring record in the failure store. The memo's value is
-// a random id while the action runs, and then the action's result as JSON. A repeated request waits for that result.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.Store is the whole failure store, whoever asks. rc.isAPI says that the answer is JSON.
+// request with a key claims it by adding a memo. The memo's value is a random id while the action runs, and then the
+// action's result as JSON. A repeated request waits for that result.
 
 const (
 	idempotencyKind = "request"
@@ -65,8 +62,8 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 	}
 }
 
-// resubmitsCancelledDraft reports whether a user has made a plan (a replay or a discard), has cancelled it, and has
-// gone back to submit the same form again. They want a new plan, and not the page of the cancelled one.
+// resubmitsCancelledDraft reports whether a user has made a plan, has cancelled it, and has gone back to submit the
+// same form again. They want a new plan, and not the page of the cancelled one.
 func resubmitsCancelledDraft(rc *requestContext, r route, firstResult actionResult) bool {
 	if rc.isAPI || r.path != "plans" {
 		return false

@@ -11,10 +11,9 @@ import (
 )
 
 // The store judges each queue's state, such as "stuck" or "failing". It uses the records of holdfast serve, and what
-// this console has just heard from the brokers. An incident is a problem, such as a bad state or a finding of the
-// doctor's checks of a broker. Some may be normal for a while. An incident is due once it needs a person.
+// this console has just heard from the brokers.
 //
-// This file adds the states and the incidents to a [snapshot]. Start with [snapshot.loadStates].
+// This section adds the states and the incidents to a [snapshot]. Start with [snapshot.loadStates].
 
 // survey collects, for the store, what this console has just heard from the brokers and the doctor. Outdated numbers
 // count as unknown.

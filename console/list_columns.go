@@ -12,9 +12,6 @@ import (
 
 // Messages with one error look alike in a list. So for operators, a list has columns with fields from the messages'
 // bodies and headers: those that the user has chosen, or else those that differ.
-//
-// A [requestContext], rc, is one HTTP request. rc.storeFor limits the store to the queues in which the user has a role.
-// rc.user is who has signed in.
 
 // listColumns are the fields that a list shows. A message's cells are empty unless the user operates its queue.
 type listColumns struct {

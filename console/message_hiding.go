@@ -15,8 +15,6 @@ import (
 // A store's policy can name headers and fields as hidden values, such as an IBAN. The console masks those everywhere,
 // until an operator reveals them and gives a reason for the audit log. Pages also mask credentials that stand within a
 // text, such as the password in a URL.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 
 // loadedMessage is a stored message in three forms: Stored is whole, redacted lacks the hidden values, and shown also
 // lacks the credentials. After [requestContext.revealHidden], all three may be whole.

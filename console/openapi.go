@@ -11,9 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 )
 
-// This file derives the OpenAPI document from the table of routes. A route's parameters are described in
-// openapi_parameters.go, its operation id is in openapi_operations.go, and openapi_schemas.go describes its result by
-// reflection.
+// This file derives the OpenAPI document from the table of routes. Tables give each route's operation id and
+// parameters, and a [schemaRegistry] describes its result by reflection.
 
 type jsonObject = map[string]any
 

@@ -11,9 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// The overview begins with the worst thing that is known. That is an incident (something that needs a person, such as a
-// stuck queue), or else a new group of failed messages (Top), or else an outage, in which messages are held for a later
-// attempt. This file decides whether an incident leads, and words its title.
+// The overview begins with the worst thing that is known. That is an incident, or else a new group of failed messages
+// (Top), or else an outage. This section decides whether an incident leads, and words its title.
 
 // headline is the incident with which the overview begins.
 type headline struct {

@@ -8,7 +8,7 @@ import (
 )
 
 // The overview joins several lists, and one fact can be in most of them. The code here shows two such facts only once:
-// each open plan (a replay or a discard), and the total of the failed messages.
+// each open plan, and the total of the failed messages.
 
 const maxOpenPlanRows = 10
 

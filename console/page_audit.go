@@ -7,8 +7,6 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-
 // auditPage is a page of the audit log, which says who did what, and why. Next is where the next page begins, or 0.
 type auditPage struct {
 	Events []failures.Event `json:"events"`

@@ -12,14 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Without a failure store, the console works on a temporary copy: a [failures.Mirror] reads the parked and dead-letter
-// queues into a throwaway store, and leaves the originals on the broker. The copy can lack messages, because new ones
-// arrive, and because a read that has a side effect, such as counting as a delivery, needs a person's consent. This
-// file has the routes that refresh the copy, and what other pages say about it.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.Mirror is set if the store is only a temporary copy. rc.storeFor limits the store to the queues in which the user
-// has a role.
+// The temporary copy can lack messages, because new ones arrive, and because a read that has a side effect, such as
+// counting as a delivery, needs a person's consent. This file has the routes that refresh the copy, and what other
+// pages say about it.
 
 // temporaryCopyRoutes exist only on a temporary copy.
 func temporaryCopyRoutes() []route {

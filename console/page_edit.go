@@ -13,10 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has the form in which an operator changes one failed message before they replay it. edit_request.go turns
-// the submitted form into a plan, and edit_diff.go shows that plan's changes.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// This file has the form in which an operator changes one failed message before they replay it. The form becomes a
+// plan, whose page shows the changes.
 
 type editPage struct {
 	failures.Summary

@@ -9,6 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
+// This file has the doctor's page: its findings, and the map of the queues.
+
 // findingsPage shows what the doctor has found on all brokers: settings and states that lose or delay messages.
 type findingsPage struct {
 	LookedAt time.Time        `json:"looked_at,omitzero"` // the oldest of the brokers' last polls

@@ -12,8 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// groupPage shows one group, which is the failed messages with one error. It has the error, the messages, and what
-// people have done about them. A group's messages are stored, or held: those wait on the broker for a later attempt.
+// This file has the page of one group: its advice, its charts, and the actions on it.
+
+// groupPage shows one group. It has the error, the messages, and what people have done about them. A group's messages
+// are stored or held.
 type groupPage struct {
 	advisedGroup
 	Waiting     int64            `json:"waiting"`           // its stored messages that are still failed

@@ -13,11 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has the list of groups. A group is the failed messages with one error, and the URLs and the JSON call it a
-// failure.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.isAPI says that the answer is JSON.
+// This file has the list of groups. The URLs and the JSON call a group a failure.
 
 // groupList is the groups of the messages that match a filter.
 type groupList struct {

@@ -19,6 +19,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file has the page of one message, with its hidden values, its downloads and the link to its trace.
+
 // maxShownBytes is the most that a page shows of a body, a header or an error.
 const maxShownBytes = 64 << 10
 

@@ -20,9 +20,6 @@ import (
 // This file lists the stored messages that match a filter, for the page of messages and for a group's page. Messages
 // are numbered in the order of their arrival. The first page pins the list to its newest message. Later ones are only
 // counted, so rows do not move under the user, and a replay or a discard takes what the user has seen.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.isAPI says that the answer is JSON. rc.user is who has signed in.
 
 type messageList struct {
 	// Filter is the user's input. Pinned selects the messages that Count counts: those up to the number UpTo. Newer

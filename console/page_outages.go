@@ -10,12 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
-// When a service is at fault, as in an outage or after a bad deploy, its consumer holds the failing messages: they wait
-// on the broker, and are tried again later. This page lists the queues with held messages, and the queues whose work
-// has stopped for another reason.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.poller has what the brokers last said.
+// This page lists the queues with held messages, and the queues whose work has stopped for another reason.
 
 // outage is the held messages with one error, in any number of queues.
 type outage struct {

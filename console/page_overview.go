@@ -11,10 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// The overview is the console's first page. It joins the queues' states, the incidents (things that need a person), the
-// groups of failed messages (one for each error), and the outages (held messages, which wait on the broker for a later
-// attempt). Start with [showOverview]. overview_headline.go chooses what leads the page, and overview_repeats.go keeps
-// it from saying a thing twice.
+// The overview is the console's first page. It joins the queues' states, the incidents, the groups and the outages.
+// Start with [showOverview].
 
 type overviewPage struct {
 	groupList

@@ -18,11 +18,8 @@ import (
 )
 
 // A consumer without Holdfast can be blocked by one message that it fails, or crashes on, again and again. An operator
-// can then park that message by hand: move it out of the queue, into a queue of failed messages. [findSuspects] looks
-// for such messages, and [parkByHand] moves the chosen ones. Package parking does the work on the broker.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.Mirror is set if the store is only a temporary copy. rc.poller has what the brokers last said.
+// can then park that message by hand. [findSuspects] looks for such messages, and [parkByHand] moves the chosen ones.
+// Package parking does the work on the broker.
 
 const (
 	maxObserve = 5 * time.Minute // bounds how long a request may watch whether the consumer moves on

@@ -12,9 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// planPage shows one plan, which is a replay or a discard of failed messages. It has a preview before the start, and
-// the progress and the results afterwards. The pages of a queue and of a group also use it for a plan's card, with only
-// Plan and Outcomes.
+// This file has the page of one plan: its preview, its outcomes and its controls, and its card on other pages.
+
+// planPage shows one plan. It has a preview before the start, and the progress and the results afterwards. The pages of
+// a queue and of a group also use it for a plan's card, with only Plan and Outcomes.
 type planPage struct {
 	Plan     *failures.Plan     `json:"plan"`
 	Outcomes []planOutcome      `json:"outcomes"`

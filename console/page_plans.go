@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// planList is a page of plans. A plan is a replay or a discard of failed messages, which a server carries out.
+// planList is a page of plans.
 type planList struct {
 	Plans []*failures.Plan `json:"plans"`
 	Next  int64            `json:"next,omitempty"`

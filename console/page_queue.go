@@ -12,10 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// This file has the page of one source queue, which is a queue that a service consumes. The page shows the queue's
-// state, such as "failing" or "stuck", its errors, its history and its controls. Start with [showQueue]. The errors
-// come from queue_errors.go and queue_retrying.go, the doctor's report from queue_report.go, and the chart from
-// history_chart.go.
+// This file has the page of one source queue. The page shows the queue's state, such as "failing" or "stuck", its
+// errors, its history and its controls. Start with [showQueue]. The errors come from queue_errors.go, and the chart
+// from history_chart.go.
 
 // showObstaclesFor is how long after the end of a pause the page says what else still stops the queue.
 const showObstaclesFor = 5 * time.Minute

@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.poller has what the brokers last said. rc.isAPI says that the answer is JSON.
+// This file has the list of all queues: its order, and what each row says.
 
 // queuesPage lists the source queues: those that services consume.
 type queuesPage struct {

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// This file has the page on which users create, list and revoke their personal tokens. Such a token lets a script act
-// as its owner. The store keeps it in a memo, which is a record that expires: see [personalToken].
+// This section has the page on which users create, list and revoke their personal tokens.
 
 const (
 	defaultTokenDays = 7

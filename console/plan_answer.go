@@ -11,9 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// This file handles the answer to the question of plan_question.go. It makes a plan, which is a replay or a discard,
-// and decides whether a replay can start without a preview. A replay begins with a trial: it sends a few messages, and
-// stops if they fail again.
+// This section handles the answer to the question. It makes a plan, and decides whether a replay can start without a
+// preview.
 
 // makePlan makes a plan, and leads to its preview. The question's Replay button also sends "start", the number of
 // messages that it has shown. The plan then starts at once, unless it has more messages, or its preview would tell the

@@ -11,9 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
-// These handlers control a plan, which is a replay or a discard of failed messages. They change only its record in the
-// store, and a server acts on that. A replay begins with a trial: it sends a few messages, and stops if they fail
-// again.
+// These handlers control a plan. They change only its record in the store, and a server acts on that.
 
 // startPlan starts or continues a plan. With "no_trial", an admin continues a replay that has stopped because its
 // messages failed again.

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
-// This file words what has become of the messages of a plan, which is a replay or a discard. A replay sends a copy of
-// each message. Its consumer may then report whether the copy has worked, which the pages call news.
+// This section words what has become of the messages of a plan. A replay sends a copy of each message. Its consumer may
+// then report whether the copy has worked, which the pages call news.
 
 // planOutcome counts the messages of a plan that have ended in one way.
 type planOutcome struct {

@@ -8,11 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// The page of a queue or a group has a card for each plan (a replay or a discard) that concerns it, so that a user sees
-// the progress where they have started it.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.poller has what the brokers last said. rc.heldReads is a cache that all requests share.
+// The page of a queue or a group has a card for each plan that concerns it, so that a user sees the progress where they
+// have started it.
 
 const (
 	// showResultFor is how long the page of a queue or a group shows a plan that has ended.
@@ -25,8 +22,8 @@ const (
 // recentPlans returns the cards for a page. Of the plans for which concerns is true, it takes the open ones. It takes
 // one that has just ended only if no newer plan has a card.
 //
-// It also drops the cached counts of held messages, which wait on the broker, when it first sees that a plan has ended.
-// That plan may have replayed them. So call it before the page counts them, or the page would offer them again.
+// It also drops the cached counts of held messages when it first sees that a plan has ended. That plan may have
+// replayed them. So call it before the page counts them, or the page would offer them again.
 func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
 	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {

@@ -16,8 +16,8 @@ import (
 )
 
 // Pressing Replay, Edit or Discard leads to a question, such as "Replay 272 messages to orders?". This file makes that
-// page, which the code calls a draft. It counts what the plan would take: stored messages, and held ones, which wait on
-// the broker for a later attempt. Start with [showDraft]. plan_answer.go handles the submitted form.
+// page, which the code calls a draft. It counts what the plan would take: stored messages, and held ones. Start with
+// [showDraft].
 
 // draftPage is the question before a plan is made. Its groupList has the errors of the messages that the plan would
 // take.

@@ -10,12 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// Without a failure store, the console works on a temporary copy of the failure queues, and a replay takes only the
-// messages that the copy has. The copy of a long queue is not renewed by itself, so after a bad deploy it lacks some.
-// The question, which is the page that asks "Replay N messages?", therefore reads the queue first.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.Mirror is set if the store is only a temporary copy.
+// On a temporary copy, a replay takes only the messages that the copy has. The copy of a long queue is not renewed by
+// itself, so after a bad deploy it lacks some. The question therefore reads the queue first.
 
 // questionReadWait is how long the question waits for that read. It then says how many messages are missing.
 const questionReadWait = time.Minute

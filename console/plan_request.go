@@ -10,11 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A plan is a replay or a discard of failed messages. A request only records it in the store, and a server carries it
-// out once it is started. This file reads a [failures.Request] for a new plan from the parameters.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.storeFor limits the store to the queues in which the user has a role. rc.isAPI says that the answer is JSON.
+// This file reads a [failures.Request] for a new plan from the parameters.
 
 // requestReader reads which messages a plan should take, and how it should change them. It is [filterRequest] or
 // [editRequest].
@@ -148,9 +144,9 @@ func changeLines(rc *requestContext) (lines []string) {
 	return lines
 }
 
-// includesHeld reports whether a plan also takes held messages, which wait on the broker for a later attempt. A replay
-// does by default, unless a program has fixed its selection among the stored messages, with upto: or place:. Released
-// versions of the holdfast command send such filters, and then replay the held messages themselves.
+// includesHeld reports whether a plan also takes held messages. A replay does by default, unless a program has fixed
+// its selection among the stored messages, with upto: or place:. Released versions of the holdfast command send such
+// filters, and then replay the held messages themselves.
 func includesHeld(rc *requestContext, r *failures.Request) bool {
 	if rc.params.text("include_held") != "" {
 		return rc.params.flag("include_held")

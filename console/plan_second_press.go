@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// During an incident, two people often press Replay for the same messages. Each press would make a plan: the store's
-// record of a replay, which a server carries out. The store gives each message to only one plan, so the second person
-// would get an empty plan that cancels itself. The console shows them the first plan instead.
+// During an incident, two people often press Replay for the same messages. Each press would make a plan. The store
+// gives each message to only one plan, so the second person would get an empty plan that cancels itself. The console
+// shows them the first plan instead.
 
 // createOrJoinPlan makes the requested plan, unless other replays already have all the messages that it could take.
 // Then joined is true, and the result leads to those replays. A program always gets a plan of its own, because it goes

@@ -11,8 +11,8 @@ import (
 )
 
 // The page of a queue has a card for each error of its failed messages, with a button to replay them. The messages may
-// lie in the failure store, or in a temporary copy of the dead-letter queues, or be held: they then wait on the broker
-// for a later attempt. The page also says which messages no card counts. Start with [queuePage.addErrors].
+// lie in the failure store or in a temporary copy, or be held. The page also says which messages no card counts. Start
+// with [queuePage.addErrors].
 
 const (
 	maxErrorCards = 40

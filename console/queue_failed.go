@@ -10,8 +10,6 @@ import (
 
 // A queue's state counts its failed messages as of the last poll of holdfast serve. A replay may have removed some
 // since. So pages count again, with what the store has now. Package contents does the sums.
-//
-// A [requestContext], rc, is one HTTP request. rc.Mirror is set if the store is only a temporary copy.
 
 // failedInStore describes the failed messages that the store has at this moment. For a temporary copy, it also says
 // what the copy lacks of each queue.

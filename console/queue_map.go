@@ -11,9 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// The doctor checks the brokers' settings. Its page has a map in three columns: exchanges, the queues that they feed,
-// and where each queue's failed messages go. This file lays it out, and a template draws it as SVG. Start with
-// [requestContext.drawMap].
+// The doctor's page has a map in three columns: exchanges, the queues that they feed, and where each queue's failed
+// messages go. This section lays it out, and a template draws it as SVG. Start with [requestContext.drawMap].
 
 // queueMap shows where the messages of each queue come from, and where they go if they fail.
 type queueMap struct {

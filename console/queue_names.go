@@ -11,8 +11,6 @@ import (
 // On some brokers one queue has several spellings. On SQS, for example, shop/orders means the queue shop-orders. A
 // grant, a team or a request may use any of them. The command holdfast serve asks the brokers what each means, and
 // keeps the answers in the store, from which the console reads them.
-//
-// A [requestContext], rc, is one HTTP request. rc.Store is the whole failure store, whoever asks.
 
 // reuseSpellingsFor is how long the spellings are cached, which saves most requests a transaction. Serve itself takes a
 // few seconds to find those of a new queue.

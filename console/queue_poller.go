@@ -239,8 +239,8 @@ func (p *queuePoller) invalidate() {
 	}
 }
 
-// recordPlanEnd remembers when a plan (a replay or a discard) has ended. It returns true if the plan has ended later
-// than any that it has seen before.
+// recordPlanEnd remembers when a plan has ended. It returns true if the plan has ended later than any that it has seen
+// before.
 func (p *queuePoller) recordPlanEnd(plan *failures.Plan) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// While a service has an outage, its consumer holds the failing messages: they wait in a hold queue on the broker, and
-// then get another attempt. This file is the part of a poll that counts those messages, and describes one of them.
+// This section is the part of a poll that counts a queue's held messages, and describes one of them.
 
 // holdStatus describes the held messages of one queue. Error, Since, Lap and Returns are about one of the oldest.
 type holdStatus struct {

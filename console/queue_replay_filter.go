@@ -14,8 +14,6 @@ import (
 // The Replay button of a queue's page needs a filter for that queue's failed messages. Usually each message names the
 // queue in which it has failed, and queue:NAME selects it. But some dead letters name no queue, or only a topic. Those
 // are selected by place:NAME, the failure queue in which they were found.
-//
-// A [requestContext], rc, is one HTTP request. rc.Mirror is set if the store is only a temporary copy.
 
 func filterOfQueue(source incident.Source) failures.Filter {
 	return failures.Filter("").And("queue", source.Queue).And("broker", source.Broker)

@@ -9,8 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// The doctor checks a broker for settings and states that lose or delay messages, and each thing that it finds is a
-// finding. This file puts its report about one queue on that queue's page.
+// This section puts the doctor's report about one queue on that queue's page.
 
 // reportOn returns what the doctor's last poll says about a queue.
 func reportOn(queue incident.Source, doctorPolls []Look) findings.QueueReport {

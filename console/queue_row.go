@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// This file decides how a queue looks in a table: its rank, its colour, and the one thing that its row says. A tone is
-// a colour: bad, warn, dim or good.
+// This section decides how a queue looks in a table: its rank, its colour, and the one thing that its row says. A tone
+// is a colour: bad, warn, dim or good.
 //
 // A bad state, such as "stuck", may be normal for a while. A server (holdfast serve) measures how long the messages
 // wait. Once that is too long, the state is due: it is an incident, and needs a person.
@@ -154,7 +154,7 @@ func (q queueStatus) summaryOfState() rowSummary {
 	return c
 }
 
-// summaryOfHold describes a queue by its held messages, which wait on the broker for a later attempt.
+// summaryOfHold describes a queue by its held messages.
 func (q queueStatus) summaryOfHold() rowSummary {
 	c := rowSummary{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
 	if s := q.Status; looksUnwell(s) {

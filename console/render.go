@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.cannotWrite is set while the server cannot write to its database.
-// rc.storeFor limits the store to the queues in which the user has a role. rc.poller has what the brokers last said.
+// This file turns a handler's result into HTML. It has the templates, the functions that they call, and the static
+// files.
 
 //go:embed pages assets
 var files embed.FS

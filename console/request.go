@@ -15,7 +15,7 @@ import (
 )
 
 // This file has the path of every request. [console.serve] makes a [requestContext], [requestContext.handle] checks the
-// sender and the parameters and runs the route's handler, and response.go writes the result.
+// sender and the parameters and runs the route's handler, and its result or error is written as JSON or as a page.
 
 // requestContext is the state of one HTTP request. Each handler gets it, under the name rc.
 //

@@ -9,9 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// This file writes a handler's result: as JSON for the API, and as a page or a redirect for a browser.
-//
-// A [requestContext], rc, is one HTTP request. rc.isAPI says that the answer is JSON. rc.w is the ResponseWriter.
+// This section writes a handler's result: as JSON for the API, and as a page or a redirect for a browser.
 
 // actionResult is the result of a handler that changes something, or that only leads to another page. A browser is
 // redirected to Location, and a program gets the fields as JSON.

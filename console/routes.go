@@ -11,11 +11,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// The routes use a few words of Holdfast. A group is the failed messages with one error. A plan is a replay or a
-// discard of stored messages: a request makes and starts it, and a server carries it out. Its trial sends a few
-// messages first. A hold is a long wait on the broker, after which a failed message is tried again. "The command" is
-// the holdfast CLI, which can work through this API.
-
 // route is one endpoint of the console. The mux, the checks of roles, the OpenAPI document and the table in
 // docs/reference/api.md are all made from the table of routes.
 type route struct {

@@ -14,8 +14,6 @@ import (
 )
 
 // The search box on every page takes whatever somebody has pasted: an id, a filter, or the text of an error.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
 
 const groupIDLength = 12
 
@@ -27,8 +25,8 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 	if hasOneStoredMatch && !hasUnjudgedMessages(f, found) && !rc.hasMatchOnBroker(f) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number, "?found=", url.QueryEscape(string(f)))}, nil
 	}
-	// A group is the failed messages with one error. Elsewhere the first four characters of its id name it. Here only
-	// the whole id does, because a short one may be an order number.
+	// Elsewhere the first four characters of its id name a group. Here only the whole id does, because a short one may
+	// be an order number.
 	if id := strings.TrimSpace(string(rc.params.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
 		if g, err := rc.scopedStore.Groups.Get(rc.ctx, id); err == nil {
 			return actionResult{Location: "failures/" + g.ID}, nil

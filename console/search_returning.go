@@ -5,11 +5,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 )
 
-// A message that is held or retrying waits on its broker, and returns to its queue by itself. The failure store does
-// not have it. So a search for a certain message also reads the hold and delay queues, or the message would seem not to
-// exist.
-//
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
+// The store has no message that is held or retrying. So a search for a certain message also reads the hold and delay
+// queues, or the message would seem not to exist.
 
 // searchReturning searches the held and retrying messages of the user's queues. It returns nil unless f looks for a
 // certain message, for example by an id or a word. It also returns nil in the command holdfast console, whose lists say

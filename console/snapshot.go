@@ -6,9 +6,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 )
 
-// A [requestContext], rc, is one HTTP request. rc.scopedStore is the failure store, limited to the user's queues.
-// rc.poller has what the brokers last said.
-
 // snapshot is what one request knows about the user's queues. It begins with the brokers' numbers and the store's
 // counts. [snapshot.loadStates] adds each queue's state, such as "stuck" or "failing".
 type snapshot struct {

@@ -15,9 +15,9 @@ import (
 )
 
 // An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It has three
-// steps. It reads all messages to find those with the value (erase_match.go). In one transaction, it deletes them, and
-// scrubs the other tables, which means replacing the value by *** (erase_texts.go). Then it rewrites the search index,
-// and has the database purge the deleted rows. Start at [Store.EraseByField].
+// steps. It reads all messages to find those with the value. In one transaction, it deletes them, and scrubs the other
+// tables, which means replacing the value by ***. Then it rewrites the search index, and has the database purge the
+// deleted rows. Start at [Store.EraseByField].
 
 // Erasure says what [Store.Erase] has removed, or would remove. It never contains the erased value.
 type Erasure struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file finds a value that is to be erased (see erase.go): either in one field of a message, or anywhere in it.
+// This section finds a value that is to be erased: either in one field of a message, or anywhere in it.
 
 // fieldMatcher finds the messages in which one field has a value, even if the policy hides that field. The field is
 // written as body.PATH or header.NAME.

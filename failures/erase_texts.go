@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// Errors, notes and filters may quote a value that is to be erased (see erase.go). This file scrubs the tables that
-// keep such texts: it replaces the value by ***.
+// Errors, notes and filters may quote a value that is to be erased. This section scrubs the tables that keep such
+// texts: it replaces the value by ***.
 
 // recordScrubber returns a function that scrubs a column with the JSON of a T. It decodes the record and scrubs its
 // strings, including the keys of maps, so that numbers and the JSON's structure stay intact. Struct fields named ID,

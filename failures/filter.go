@@ -10,6 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
+// A [Filter] selects messages. This file has its text form, and the parser that turns that into conditions for a
+// search.
+
 // Filter selects messages. It is a line of text, as people type it:
 //
 //	queue:orders.* reason:exhausted since:2h bank "no funds"

@@ -4,6 +4,8 @@ import (
 	"time"
 )
 
+// This file has groups as callers see them, how they are listed and counted, and their stored form, [groupRecord].
+
 // The lengths of a group's two histograms.
 const (
 	hoursShown   = 24

@@ -35,7 +35,7 @@ type messageGrouper struct {
 	unsavedTitles   map[Source][]string            // of this transaction's new groups, to fill a new limiter
 	limiters        map[Source]*groupLimiter       // only for queues that are above maxNewGroups
 	brokers         map[int64]string               // the broker's name, by the id of a drained queue
-	patterns        map[string]fingerprint.Pattern // by title, what joins it to similar ones: see group_join.go
+	patterns        map[string]fingerprint.Pattern // by title, what joins it to similar ones
 	hideRules       *redact.Rules                  // the policy's; nil until a split by a field needs them
 	dirtyBins       map[*bin]bool                  // those that have gained a message
 	hours, minutes  map[histogramKey]int64         // the changes to the counts of failures
@@ -227,8 +227,8 @@ func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 // addToHistograms adds n, which may be negative, to a bin's counts for the hour and the minute in which the message
 // failed.
 func (mg *messageGrouper) addToHistograms(bin int64, m *parsedMessage, n int64) {
-	// A message without a time of failure counts at its arrival in the store. A [Mirror] is a temporary copy of the
-	// queues, so there its arrival would only show when the copy was made.
+	// A message without a time of failure counts at its arrival in the store. In a [Mirror], its arrival would only
+	// show when the copy was made.
 	if m.undated() && mg.t.mirrored() {
 		return
 	}

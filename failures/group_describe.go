@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// This file fills in a [Group] for people: its title, times, histograms and notes. Start at [describeGroups].
+// This file fills in a [Group] for people: its title, an example, and its times, histograms and notes. Start at
+// [describeGroups].
 
 // describeGroups fills in what does not depend on a filter. Each group needs only its ID. The titles still need
 // [maskTitles].

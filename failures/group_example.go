@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A group's title may say little. This file then reads one of its messages, to add an example of the error, or a hint
-// on how the service can record a better one.
+// A group's title may say little. This section then reads one of its messages, to add an example of the error, or a
+// hint on how the service can record a better one.
 
 // addExamples sets Example for each group whose headline is mostly #. Examples are not stored, so that none outlives
 // its message or misses a new rule for hiding.

@@ -12,8 +12,8 @@ import (
 )
 
 // A group outlives its messages, and it quotes their errors: in its title, and in the values that it counts for each #
-// of the title. This file takes hidden or erased words out of those quotes when messages are deleted. Call [readQuotes]
-// before deleting them, and [forgetQuotes] afterwards.
+// of the title. This section takes hidden or erased words out of those quotes when messages are deleted. Call
+// [readQuotes] before deleting them, and [forgetQuotes] afterwards.
 
 // groupQuote is what groups may quote of one message.
 type groupQuote struct {
@@ -75,8 +75,8 @@ func forgetQuotes(t *tx, quotes []groupQuote) {
 	t.Each(`SELECT DISTINCT g.id, g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
 		WHERE (g.id = ANY($1) OR g.root = ANY($1)) AND t.state = ANY($2) AND t.n > 0`, sqlArgs{ids, stateNames(States())}, sqlArgs{&id, &root}, func() {
 		hasMessages[id] = true
-		// A root such as a pattern (see group_join.go) has its title from the groups that are joined to it, so their
-		// messages count for it.
+		// A root such as a pattern (see [messageGrouper.joinSimilarTitles]) has its title from the groups that are
+		// joined to it, so their messages count for it.
 		if groups[root] != nil && groups[root].Mixed {
 			hasMessages[root] = true
 		}

@@ -8,8 +8,8 @@ import (
 )
 
 // One title cannot show that a plain word in it is a value, as in "tenant acme is suspended". A comparison of several
-// can. This file joins such groups to a new one, whose title is their pattern: "tenant # is suspended". Each keeps its
-// messages, and is listed under the pattern's group, its root.
+// can. This section joins such groups to a new one, whose title is their pattern: "tenant # is suspended". Each keeps
+// its messages, and is listed under the pattern's group, its root.
 
 // maxCompared is how many of the latest groups a new title is compared with.
 const maxCompared = 500

@@ -49,8 +49,8 @@ func (mg *messageGrouper) newestOldGroup(m *parsedMessage) oldGroup {
 	return oldGroup{}
 }
 
-// oldPatternGroup returns the pattern's group (see group_join.go) to which older rules would have joined this error, or
-// nil.
+// oldPatternGroup returns the pattern's group (see [messageGrouper.joinSimilarTitles]) to which older rules would have
+// joined this error, or nil.
 func (mg *messageGrouper) oldPatternGroup(m *parsedMessage) *groupRecord {
 	for version := previousRulesVersion; version >= firstJoiningVersion; version-- {
 		reading := m.reading.Group(version)

@@ -17,7 +17,8 @@ type groupRecord struct {
 	Split     int    // after [Groups.Split], the # whose values have a group each, counted from 1
 
 	// Mixed is true if Title is not simply that of its messages' error: in a pattern that joins similar groups (see
-	// group_join.go), in a part of a split, and in the group that floods share. Such a group has no Blanks.
+	// [messageGrouper.joinSimilarTitles]), in a part of a split, and in the group that floods share. Such a group has
+	// no Blanks.
 	Mixed  bool
 	Blanks []Blank // the values that each # has stood for
 	Notes  Notes   // in a store with teams, only those from before the first team: see [groupNotes]

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
-// Two bugs may have the same error, and differ only in a field of their messages. This file splits such a group by that
-// field: each value gets a new group, called a part.
+// Two bugs may have the same error, and differ only in a field of their messages. This section splits such a group by
+// that field: each value gets a new group, called a part.
 
 // fieldSplit is the stored rule of a group that was split by a field. The field's values are stored neither here nor in
 // the parts, because titles and ids are shown to people who may not read bodies. A part's id is a hash of Salt and the

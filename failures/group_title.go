@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
-// A group's title is its error with a # for each value, such as a number or an id. This file prepares a title for
+// A group's title is its error with a # for each value, such as a number or an id. This section prepares a title for
 // people. It fills in the values that help, and masks the words that the policy hides.
 
 // headline returns the title for [Group].Headline.

@@ -18,8 +18,7 @@ const (
 	maxExampleError    = 8 << 10  // bytes
 )
 
-// HeldCount says how many held messages a replay would take now. These wait on the broker after their last attempt, and
-// are not in the store.
+// HeldCount says how many held messages a replay would take now.
 type HeldCount struct {
 	HeldPart
 	Groups map[string]int64 // messages by group id

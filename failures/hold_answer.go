@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// This file is the server's side of hold_request.go. A server offers to read hold queues, in which messages wait on the
-// broker after their last attempt, and answers the requests of those who make a plan. Offers, requests and answers are
-// memos: records in the database that expire.
+// This file is the server's side of hold_request.go. A server offers to read hold queues, and answers the requests of
+// those who make a plan. Offers, requests and answers are memos.
 
 // offerHoldReads renews this server's offer to read hold queues, with each heartbeat. staying is false in the last
 // heartbeat of a server that stops, which ends the offer.

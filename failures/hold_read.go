@@ -19,9 +19,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file reads one hold queue, in which messages wait on the broker after their last attempt, and finds those that a
-// replay would take. It leaves them all where they are, and stores none. A server does this when it is asked: see
-// hold_request.go. Start with [planScheduler.readHold].
+// This section reads one hold queue, and finds those that a replay would take. It leaves them all where they are, and
+// stores none. Start with [planScheduler.readHold].
 
 // maxHeld is the most messages that a plan takes from one hold. The answer lists them all in one value in the database.
 const maxHeld = 100_000

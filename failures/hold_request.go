@@ -12,10 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// A replay can also take "held" messages, which wait in a hold queue on the broker after their last attempt. Whoever
-// makes the plan may have only the database. So they ask a server to read the hold queues, by way of memos: records in
-// the database that expire. A server offers to read them only if it can also replay them. So no plan includes held
-// messages that nobody would send.
+// A replay can also take held messages. Whoever makes the plan may have only the database. So they ask a server to read
+// the hold queues, by way of memos. A server offers to read them only if it can also replay them. So no plan includes
+// held messages that nobody would send.
 //
 // This file asks, starting with [findHeld]. hold_answer.go is the server's side.
 

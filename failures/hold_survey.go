@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// A queue's "hold" is where its messages wait on the broker after their last attempt. Before a replay asks a server to
-// read holds (see [findHeld]), this file finds out from the database which ones are worth reading, and which server can
-// do it.
+// Before a replay asks a server to read holds (see [findHeld]), this section finds out from the database which ones are
+// worth reading, and which server can do it.
 
 // holdSurvey says which holds may have messages of a filter, and who can read them.
 type holdSurvey struct {

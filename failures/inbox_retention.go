@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A consumer's inbox records each message that it has processed, to recognise duplicates. Old records are pruned, but
-// not those that the replay of a parked message would need. So the inbox asks when the oldest parked message failed.
-// This file answers that for queues whose parked messages may be on the broker or in the store.
+// The old records of a consumer's inbox are pruned, but not those that the replay of a parked message would need. So
+// the inbox asks when the oldest parked message failed. This file answers that for queues whose parked messages may be
+// on the broker or in the store.
 
 // OldestParked returns a function for inbox.Retention. It is [triage.OldestParked] for source queues whose parked
 // messages are in this store, or will be one day.

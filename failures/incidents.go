@@ -12,10 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// An incident is a problem that needs a person, such as a new group of failures, a stalled queue or a stopped plan.
-// Package incident has the list of them, and decides when each is announced. This file loads and saves that list, and
-// feeds it with queues, plans and teams. incidents_groups.go feeds it with groups, and server_incidents.go has the
-// tasks that call both.
+// Package incident has the list of incidents, and decides when each is announced. This file loads and saves that list,
+// and feeds it with queues, plans, teams and groups. server_incidents.go has the tasks that call it.
 
 // incidentState is the stored list of incidents, as one transaction has loaded and changed it.
 type incidentState struct {

@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// This file ends the incident of a group (see incidents_groups.go) once the group is emptied: none of its messages
-// waits for a person, or for the outcome of a replay. Start at [incidentState.clearEmptied].
+// This section ends the incident of a group once the group is emptied. Start at [incidentState.clearEmptied].
 
 // clearEmptied clears the incidents whose groups have no unfinished messages, and records those groups as emptied.
 // remaining has the groups that do have some. An incident stays if a join or a split has moved its messages to one of

@@ -16,8 +16,8 @@ import (
 
 // Ingest moves messages from a parked or dead-letter queue into the store. It commits a batch, waits for the database's
 // standbys, and only then lets the broker delete the batch. After a crash in between, the broker delivers the batch
-// again, so ingest must recognise duplicates (ingest_duplicates.go). It stores each message as it is: grouping follows
-// later (ingest_parse.go). Start at [Intake.Keep].
+// again, so ingest must recognise duplicates. It stores each message as it is: grouping follows later
+// (ingest_parse.go). Start at [Intake.Keep].
 
 // batchLimits bounds what one transaction reads or writes. Batches of only 100 messages would halve the rate of ingest.
 var batchLimits = broker.Batch{Messages: 500, Bytes: 8 << 20, Wait: 200 * time.Millisecond}

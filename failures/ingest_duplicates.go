@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// The broker deletes a batch only after the store has committed it. After a crash in between, it delivers the batch
-// again. This file finds the stored messages that equal such a delivery, and [Intake.keep] decides which to leave out.
+// This section finds the stored messages that equal a delivery, and [Intake.keep] decides which to leave out.
 
 // incomingMessage is a message on its way into the store.
 type incomingMessage struct {

@@ -11,7 +11,7 @@ import (
 
 // Ingest stores messages as they are. This file is the step after it, which parses them, puts each into a group, and
 // adds it to the search index. It goes through the message numbers in batches, and a counter records how far it has
-// got. A "reread" parses old messages again in the same way, with a counter of its own: see ingest_reread.go.
+// got. A "reread" parses old messages again in the same way, with a counter of its own.
 
 // CatchUp groups and indexes messages until none is left. A [Server] does this by itself. It is a step of its own, so
 // that a message that is slow to parse does not keep its batch on the broker.

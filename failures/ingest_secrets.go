@@ -15,8 +15,8 @@ import (
 )
 
 // Some messages carry a credential, such as the token of a password reset. The setting sensitive_keys is the rule that
-// names these secret messages, by routing key or by queue. This file drops them on their way into the store.
-// stored_secrets.go hides those that the store has already.
+// names these secret messages, by routing key or by queue. They are dropped on their way into the store, and those that
+// it has already are hidden.
 
 // counterSecretsDropped counts the secret messages that were not stored. It changes under failuredb.LockArrivals.
 const counterSecretsDropped = "secrets_dropped"

@@ -8,9 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 )
 
-// A server has a drain for each queue, which moves its messages into the store (see [queueDrainer]). The drains share
-// one memory budget and one database, and grouping follows them all. This file keeps a busy one from crowding out the
-// rest.
+// The drains share one memory budget and one database, and grouping follows them all. This section keeps a busy one
+// from crowding out the rest.
 
 const (
 	// drainBudgetBytes is how much all drains of a server have in memory, beyond a few messages each.

@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file has what callers read about messages: lists, counts and exports, one message in full, and the values of
+// fields.
+
 // Messages finds stored messages.
 type Messages struct{ db database }
 

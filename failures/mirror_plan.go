@@ -15,7 +15,8 @@ import (
 
 // The store of a [Mirror] has only copies, and the messages themselves are still in their queues. So its plans do not
 // publish from the store. For each batch they scan the queues, recognise the originals by their digests, and have the
-// driver replay or drop them. [mirrorSender.send] starts a [planScan] for each queue.
+// driver replay or drop them. [mirrorSender.send] starts a [planScan] for each queue, and [mirrorOutcomes] hears what
+// became of the copies.
 
 // adaptToMirror adjusts a new plan in a mirror. If it is unknown whether a message was sent, the plan does not send it
 // again, because a second scan could take an equal message that is not part of the plan. And if scans have side

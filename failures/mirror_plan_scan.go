@@ -12,9 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
-// A plan in a [Mirror] acts on messages that are still in their queues, and the mirror's store has only their copies.
-// This file has the scan by which the plan finds them again.
-
 // planScan is one scan of a queue. It looks for the originals of a plan's batch, and has the driver replay or drop
 // each. The driver removes a replayed message once its copy is confirmed. The scan recognises a message by its digest:
 // see [withScanDigest]. Equal messages have the same digest, so several items of the batch may share one.

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// This file copies the messages of one queue into the temporary store of a [Mirror], and leaves them on the broker.
-// Start with [mirroredQueue.read].
+// This file copies the messages of one queue into the temporary store of a [Mirror], and leaves them on the broker. It
+// also decides when to read a queue again. Start with [mirroredQueue.read].
 
 type readRequest struct {
 	consent bool // a person accepts the read's side effects

@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// A [Mirror] has copies of messages that stay on the broker, and those copies may be outdated. This file renews the
-// copies of a few queues for a caller who waits for them: an alarm that names its error, or the question before a
-// replay. It reads only where that is harmless.
+// The copies of a [Mirror] may be outdated. This section renews the copies of a few queues for a caller who waits for
+// them: an alarm that names its error, or the question before a replay. It reads only where that is harmless.
 
 // sampleRequest asks [Mirror.readLoop] to bring the copies of some queues up to date, where that is harmless.
 type sampleRequest struct {

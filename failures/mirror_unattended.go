@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
-// This file has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues, to
-// show that the copies are outdated. The mirror inside holdfast serve, which is called unattended, also reads them
+// This section has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues,
+// to show that the copies are outdated. The mirror inside holdfast serve, which is called unattended, also reads them
 // again, where that is harmless.
 
 const (

@@ -11,6 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
+// A [Notification] tells people of an incident. This file has its form and its delivery, and notification_text.go words
+// it.
+
 // Notification says that a group, a queue, a plan or a team needs a person, or no longer does.
 //
 // [Monitoring] lists the kinds.

@@ -21,9 +21,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// An alarm about a queue names the most frequent error of the failed messages. This file finds that error. The messages
-// may be in the store, in a dead-letter queue that a [Mirror] reads, or in the queue's hold, where they wait on the
-// broker after their last attempt. Start at [notificationTexts.sampleErrors].
+// An alarm about a queue names the most frequent error of the failed messages. This section finds that error. The
+// messages may be in the store, in a dead-letter queue that a [Mirror] reads, or in the queue's hold. Start at
+// [notificationTexts.sampleErrors].
 
 const (
 	// At most this many dead letters, or held messages, are read to find their most frequent error.

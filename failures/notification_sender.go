@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// This file sends the notifications about incidents to their receivers: the log, the common webhook, and the teams' own
-// webhooks. Each incident records what each receiver has been sent. A server claims a receiver, sends it a digest of
-// all that is due, and records what has arrived. Start at [notificationSender.send].
+// This section sends the notifications about incidents to their receivers: the log, the common webhook, and the teams'
+// own webhooks. Each incident records what each receiver has been sent. A server claims a receiver, sends it a digest
+// of all that is due, and records what has arrived. Start at [notificationSender.send].
 
 const (
 	notifyPollInterval = 10 * time.Second // how often a server checks groups and plans, and sends what is due

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// This file words the notifications about incidents. Start at [notificationTexts.notifications].
+
 // allowHint is added to an alarm about a wait that may be normal. It names a button on the queue's page in the console.
 const allowHint = `If this wait is normal, choose "Allow it" on its page`
 

@@ -11,7 +11,8 @@ import (
 )
 
 // This file records what became of the copies that a replay has sent. Each copy has a [replayID] in a header, which
-// leads from a report back to its plan and its message. Start with [recordOutcomes].
+// leads from a report back to its plan and its message. An outcome comes from a receipt, from the consumer's inbox,
+// from silence, or from a copy that fails again. Start with [recordOutcomes].
 
 // replayOutcome reports what happened to a replayed message. It comes from a consumer's receipt, from a record in the
 // consumer's inbox, or from the copy itself, if that has failed and reached the store again.

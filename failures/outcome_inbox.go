@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// A consumer's [Inbox] is its table of the message ids that it has processed. If no receipt comes for a replayed
-// message, the inbox can still show that the copy has succeeded. This file looks there for the messages that await an
-// outcome.
+// If no receipt comes for a replayed message, the consumer's [Inbox] can still show that the copy has succeeded. This
+// section looks there for the messages that await an outcome.
 
 // awaitingOutcome selects the replayed messages that have no final outcome yet.
 const awaitingOutcome Filter = "state:sent state:retrying"

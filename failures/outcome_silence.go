@@ -10,7 +10,7 @@ import (
 )
 
 // A consumer without Holdfast reports nothing, so the copies of a finished replay would stay without a result. This
-// file watches such a replay. If its copies have left their queues, and none has failed again in time, it sets
+// section watches such a replay. If its copies have left their queues, and none has failed again in time, it sets
 // [Progress].Quiet. Start with [outcomeTracker.watchSilence].
 
 const (

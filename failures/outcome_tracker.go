@@ -12,8 +12,8 @@ import (
 )
 
 // outcomeTracker is the part of a server that finds out what becomes of the messages that were replayed on one broker.
-// This file collects receipts: the messages in which Holdfast's consumers report on each copy. The tracker also reads
-// inboxes, polls the target queues, and watches for silence.
+// This section collects receipts: the messages in which Holdfast's consumers report on each copy. The tracker also
+// reads inboxes, polls the target queues, and watches for silence.
 type outcomeTracker struct {
 	*Broker
 	store *Store

@@ -11,7 +11,7 @@ import (
 
 // Some consumers publish a failed message to their dead-letter queue themselves, and drop its headers. A replayed copy
 // then comes back "unmarked", without its replay id. [recoverReplayID] finds an equal stored message for it, and this
-// file has what else can be done. [editedCopies] recognises a copy that a plan has edited, and
+// section has what else can be done. [editedCopies] recognises a copy that a plan has edited, and
 // [trialView.unexplainedFailures] suspects unmarked copies when a queue has unusually many failures.
 
 const (

@@ -6,17 +6,17 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A plan is a bulk operation on stored messages, such as a replay. Its life, in the order in which to read:
+// A plan's life, in the order in which to read:
 //
-//	plan_request.go     what a person asks for
+//	plan.go             what a person asks for, in a [Request]
 //	plan_builder.go     selects the messages, stores an item for each, and makes the preview
 //	plan_control.go     people start, approve, pause and cancel it
-//	plan_scheduler.go   a server takes a lease on it
-//	plan_executor.go    reserves and sends batches, with plan_lease.go and plan_publisher.go
+//	plan_executor.go    a server takes a lease on it, and reserves and settles batches
+//	plan_publisher.go   sends a batch; plan_action.go decides about each message
 //	trial.go            a replay sends a few messages first, and stops if they fail again
 //	outcome.go          records what became of each copy
 //
-// This file has the plan as callers see it, and plan_record.go has the stored form.
+// This file has the plan and the request for one as callers see them, and plan_record.go has the stored form.
 
 // Stage is how far a plan has come. The set is closed.
 type Stage string
@@ -69,7 +69,7 @@ type Plan struct {
 	Preview
 	Progress
 
-	// Held counts the plan's messages that are not in the store, but wait in a hold queue on the broker.
+	// Held counts the plan's messages that are not in the store, but held.
 	Held HeldPart `json:"held,omitzero"`
 
 	// Server names the server that carries the plan out. It has last renewed its lease at SeenAt.

@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file decides what a plan does with one message, and checks that again just before it is done.
+
 // actionBuilder decides what a plan publishes for a message. The preview and the execution both use it.
 type actionBuilder struct {
 	*planRecord

@@ -20,7 +20,7 @@ import (
 )
 
 // This file makes a plan. [planBuilder.build] selects the messages, stores the plan, and then adds the messages in
-// batches. plan_builder_items.go decides about each message, and counts it in the preview.
+// batches. [planBuilder.choose] decides about each message, and counts it in the preview.
 
 // New makes a plan of the messages that match now, and returns it with its preview. It changes
 // no message before [Plans.Start]. It needs a reason. If it cannot take any of the messages, the

@@ -15,9 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file decides, for each message that matches a new plan's filter, whether the plan takes it. It makes the
-// message's item, which is its row in the plan, and adds it to the counts of the [Preview]. Start with
-// [planBuilder.choose].
+// This section decides, for each message that matches a new plan's filter, whether the plan takes it. It makes the
+// message's item, and adds it to the counts of the [Preview]. Start with [planBuilder.choose].
 
 func (pb *planBuilder) addBatch(ctx context.Context, parsed []*parsedMessage) error {
 	pb.tryChanges(parsed)

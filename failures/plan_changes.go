@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file applies [Request].Changes, such as "set body.currency=EUR", to each message of a replay, and shows their
+// This section applies [Request].Changes, such as "set body.currency=EUR", to each message of a replay, and shows their
 // effect in the preview.
 
 func (r *Request) edits() bool { return r.Edit != nil || len(r.Changes) > 0 }

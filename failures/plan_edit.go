@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
+// A replay can change the copies that it sends: one message by an [Edit], or each of them by [Request].Changes. This
+// file applies and previews both, and keeps a wrong edit from staying in a message.
+
 // Edit is a message that a person has written. In a replay, it replaces body and headers. The
 // message id and the record of failures stay, and so does the stored original.
 type Edit struct {

@@ -33,8 +33,8 @@ var errTakenOver = errors.New("another server has taken the plan over")
 
 // planExecutor carries out a plan under one lease. It alternates between a transaction, [planExecutor.step], and
 // waiting for its publisher's goroutine to finish a batch. After a failed send, it settles the batches in flight, and
-// ends. The next lease goes on from the plan's Cursor, the message number up to which all is settled. plan_lease.go
-// explains reserving and settling.
+// ends. The next lease goes on from the plan's Cursor, the message number up to which all is settled. See
+// [planRecord.reserve] and [planRecord.settleBatch].
 type planExecutor struct {
 	db        database
 	id, token int64 // the plan's id, and this lease's fencing token

@@ -10,12 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// When many messages fail, a consumer of Holdfast "holds" them after their last attempt: they wait in a hold queue on
-// the broker, and come back to it by themselves. They are not in the store. A replay can return them early, along with
-// its stored messages.
+// A replay can return held messages early, along with its stored messages.
 //
-// This file keeps the state of each held message of a plan, as a [heldItem]. hold_request.go finds the messages,
-// plan_held_builder.go adds them to a plan, and plan_held_sender.go sends them.
+// This file keeps the state of each held message of a plan, as a [heldItem]. hold_request.go finds the messages. The
+// [planBuilder] adds them to a plan, and the [planExecutor] sends them.
 
 // HeldPart counts the messages of a replay that are held on the broker: see [Request].IncludeHeld. A plan sends them
 // after its stored ones. The plan's other counts include them.

@@ -2,8 +2,8 @@ package failures
 
 import "github.com/holdfast-mq/holdfast/internal/rules/outcome"
 
-// This file adds held messages to a new plan. They wait in a hold queue on the broker after their last attempt, and a
-// server has listed them in a [holdAnswer] for each queue. The plan stores only a digest of each.
+// This section adds held messages to a new plan. A server has listed them in a [holdAnswer] for each queue. The plan
+// stores only a digest of each.
 
 // addHeld adds the held messages that the servers have found to the plan, after the stored ones. Those that get no
 // trial come last.

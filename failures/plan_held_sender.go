@@ -16,10 +16,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file sends the held messages of a plan (see plan_held.go), which wait in a hold queue on the broker. Any of them
-// may have left that queue by itself, so a batch does not name its messages. It is one scan of the queue, which takes
-// the first ones whose digests the plan has. Nothing is reserved: after a crash, the queue itself shows which are still
-// to send.
+// This section sends the held messages of a plan. Any of them may have left its hold queue by itself, so a batch does
+// not name its messages. It is one scan of the queue, which takes the first ones whose digests the plan has. Nothing is
+// reserved: after a crash, the queue itself shows which are still to send.
 //
 // The steps are [planExecutor.nextHeldBatch], [batchPublisher.sendHeld] and [heldView.settle].
 

@@ -10,8 +10,8 @@ import (
 )
 
 // One failure can leave several dead letters: an exchange may route it to several dead-letter queues, and several
-// consumer groups may fail on the same record. Replaying them all would deliver the message more than once. This file
-// finds which of them earlier plans have sent, and package moves decides whether another one would be a repeat.
+// consumer groups may fail on the same record. Replaying them all would deliver the message more than once. This
+// section finds which of them earlier plans have sent, and package moves decides whether another one would be a repeat.
 
 // replayHistory finds, for a new plan, the dead letters whose duplicate in another dead-letter queue is already sent or
 // planned.

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file has the changes that a server makes to a stored plan while it has the lease on it. The server reserves a
+// This section has the changes that a server makes to a stored plan while it has the lease on it. The server reserves a
 // batch of messages, publishes their copies, and then settles the batch, by recording the broker's confirm or error for
 // each.
 //

@@ -15,7 +15,7 @@ import (
 
 // A replay may edit the copies that it sends. If such a copy fails, it is stored as a new message, with the edit in it.
 // A later replay of that message sends the stored original instead, so that a wrong edit does not stay in the message.
-// This file finds these originals. Start with [originalFinder.find].
+// This section finds these originals. Start with [originalFinder.find].
 
 // maxEditChain bounds how many failed copies may lie between a message and its original.
 const maxEditChain = 200

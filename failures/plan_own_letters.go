@@ -14,6 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
+// A replay of dead letters has two problems of its own: where to send one that names no queue, and how to send a
+// message once if it has left several.
+//
 // Some dead letters do not say in which queue they have failed, so a replay does not know where to send them. If their
 // dead-letter queue is named after a queue, and has no other known source, that queue is their "owner". A plan sends
 // them to the owner if its filter names it.

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// This file checks each stored message just before a plan sends it. The preview has made only the checks that need no
-// broker, and the policy and the store may have changed since. The rules are in package moves.
+// This section checks each stored message just before a plan sends it. The preview has made only the checks that need
+// no broker, and the policy and the store may have changed since. The rules are in package moves.
 
 // checkedAction returns what to do with m, and the message to send, with the plan's changes. Its error is a [refusal]
 // if m must not be sent, but others may.

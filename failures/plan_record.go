@@ -10,6 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
+// This file has the stored form of a plan, [planRecord], and of its items.
+
 // planRecord is a plan as it is stored: the public [Plan], and the state that servers need to carry it out. It is
 // stored as JSON, so its fields must keep their names.
 type planRecord struct {

@@ -14,7 +14,7 @@ import (
 
 // An ordinary replay stops when its [Trial] fails, and waits for a person. A replay with a [Retry] pauses instead, and
 // makes another trial later, as during an outage. Between two trials it takes on its own failed copies and newer
-// failures: see plan_retry_intake.go.
+// failures.
 
 // RetryOptions bound a replay that keeps trying.
 type RetryOptions struct {

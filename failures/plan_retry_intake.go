@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// This file adds messages to a plan that keeps trying (see [Retry]), while it waits for its next trial. These are its
-// own copies that have failed again, and newer failures that match its filter. Both have arrived after all that the
+// This section adds messages to a plan that keeps trying (see [Retry]), while it waits for its next trial. These are
+// its own copies that have failed again, and newer failures that match its filter. Both have arrived after all that the
 // plan has, so they join its end, and its cursor never goes back. Start with [planScheduler.updateWaitingPlan].
 
 // followedMessages is what a plan with a [Retry] knows of the messages that have arrived since it was made.

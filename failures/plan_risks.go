@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file checks a replay as a whole against its target queues, as when its copies would overflow one. A preview
+// This section checks a replay as a whole against its target queues, as when its copies would overflow one. A preview
 // shows the risks, and a server stops the plan at its start if one is grave. The rules are in [queues.Check].
 
 // QueueRules say what a broker does with the messages of a queue, such as its limits.

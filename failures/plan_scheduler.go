@@ -10,6 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
+// This file carries out plans. A server's [planScheduler] takes a lease on each plan that is due, and starts a
+// [planExecutor], which works through the plan in batches. plan_publisher.go sends each batch.
+
 // planScheduler is the part of a server that looks after plans. It takes the lease on each plan that needs a server,
 // and starts a [planExecutor] for it.
 type planScheduler struct {

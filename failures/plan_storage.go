@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// This file saves and loads plans, in a way that is safe while a server of an older release shares the store.
+// This section saves and loads plans, in a way that is safe while a server of an older release shares the store.
 //
 // Such a server does not know all fields of a plan, such as Changes and Retry. It would carry the plan out without
 // them, and it drops them whenever it saves the plan, as after a receipt. So the fields are also kept in a setting. And

@@ -11,7 +11,7 @@ import (
 
 // A plan's warnings and its trial depend on the state of its target queues, such as whether they have a consumer.
 // Whoever reads a plan may have no access to the broker. So a server polls these queues
-// ([outcomeTracker.pollTargetQueues]), and stores each result as a [Sighting].
+// ([outcomeTracker.pollTargetQueues]), and stores each result as a [Sighting]. A replay's risks are judged from those.
 
 // Sighting is the last polled status of a queue to which a replay sends. A server polls it for the preview's warnings,
 // and during the trial.

@@ -14,7 +14,7 @@ import (
 
 // On some brokers, a queue has several spellings. A stored message has the resolved name, such as shop-orders on SQS,
 // while people write shop/orders in filters, teams and grants. A transaction cannot ask a broker. So each server looks
-// up the spellings of the queues that the store knows, and stores them in one small record, a [Memo], for each broker.
+// up the spellings of the queues that the store knows, and stores them in one [Memo] for each broker.
 
 const (
 	// counterQueueNames counts the changes of these memos. While it is zero, as in most stores, no query is needed.

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// On a broker with topics, such as Kafka, a source queue is a topic with a consumer group, named TOPIC/GROUP. This file
-// decides what queue:TOPIC means in a [Filter]. A list or a count includes the topic's groups. A plan, which changes
-// messages, takes only the groups that it names.
+// On a broker with topics, such as Kafka, a source queue is a topic with a consumer group, named TOPIC/GROUP. This
+// section decides what queue:TOPIC means in a [Filter]. A list or a count includes the topic's groups. A plan, which
+// changes messages, takes only the groups that it names.
 
 // matchesSource tests a condition queue: on the messages of one source queue.
 func (s *messageSearch) matchesSource(c *filter.Node, source Source) bool {

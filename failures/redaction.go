@@ -13,8 +13,7 @@ import (
 
 // The policy may hide fields and headers ([Hiding]). Errors often quote a message, so its hidden values must be masked
 // there too. Lists show stored copies of errors, which were masked when they were written. Those that are older than a
-// rule are masked again when they are read. redaction_groups.go does the same for groups, and redaction_plans.go for
-// the errors that plans have recorded.
+// rule are masked again when they are read. The same goes for groups, and for the errors that plans have recorded.
 
 // Hiding lists the sensitive values to redact. No search finds them, and the console does not show them. The store
 // keeps them, and a replay sends them. Headers with credentials, such as Authorization, are always hidden. Case does

@@ -13,7 +13,7 @@ import (
 
 // A group quotes its messages' errors. Its title may be "no account #", and for each # a [Blank] counts the values that
 // have stood there. Both may have values that the policy hides. [maskGroups] masks the stored group whenever messages
-// are grouped. The functions at the end of the file mask a group on its way to a reader.
+// are grouped. A group is masked again on its way to a reader.
 
 // maskedTitle is a group's title without hidden values. It is stored, because the message that shows which words are
 // hidden may be removed long before its group. The title itself must stay, since ids and patterns depend on it.

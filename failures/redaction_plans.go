@@ -13,7 +13,7 @@ import (
 )
 
 // A plan records the error with which a replayed copy has failed, in the note of its [Item]. That error may quote
-// values that the policy hides ([Hiding]). This file masks them.
+// values that the policy hides ([Hiding]). This section masks them.
 
 // maskItems masks the notes of a plan's items for display.
 func maskItems(t *tx, items []Item) {

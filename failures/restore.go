@@ -11,9 +11,9 @@ import (
 )
 
 // After a restore from a backup, or a failover that loses commits, the store has gone back in time. Nothing in it looks
-// wrong, but it lacks the latest failures, and its plans may send messages again. This file has what then follows: a
-// warning, stopped plans and ended sessions. A restore is either certain, or only suspected because a crash looks the
-// same. restore_detector.go notices both.
+// wrong, but it lacks the latest failures, and its plans may send messages again. What then follows is a warning,
+// stopped plans and ended sessions. A restore is either certain, or only suspected because a crash looks the same.
+// [restoreDetector] notices both.
 
 // These are kept as counters, because a store that has not been migrated needs them too. Times are in microseconds.
 const (

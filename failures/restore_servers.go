@@ -11,8 +11,9 @@ import (
 
 // Each running server keeps a record with its last heartbeat in the store, and removes it at a clean stop. A record
 // that stays behind means a crash, a failover or a restored backup, and may make the next server suspect a restore (see
-// [restoreDetector]). This file maintains these records. PostgreSQL's "timeline" is a number that rises when a standby
-// is promoted, so a new one shows a failover. A server's "coverage" says which of its commits wait for the standbys.
+// [restoreDetector]). This section maintains these records. PostgreSQL's "timeline" is a number that rises when a
+// standby is promoted, so a new one shows a failover. A server's "coverage" says which of its commits wait for the
+// standbys.
 
 // outlivedAfter is how long one server must run after the last heartbeat of another, to show that the other has ended,
 // and that the store was not restored meanwhile.

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// This file ends waits that have lasted too long, such as for the outcome of a replayed message or the start of a plan.
+// This section ends waits that have lasted too long, such as for the outcome of a replayed message or the start of a
+// plan.
 
 const (
 	// A plan is cancelled if nobody has started it for unstartedPlanTimeout, or if whoever makes it has

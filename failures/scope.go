@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// A [queueScope] limits a view of the store to some source queues, so that a user or a team finds nothing of the
+// others.
+
 // Within returns a view of the store for a person who may see only some source queues, which are the queues in which
 // messages have failed. Their names apply on all brokers, and in them * and ? are wildcards. Do not give the view to a
 // [Server].

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// This file finds the source queues, in which messages have failed, of the whole store, of a plan and of a group.
-// Scopes and teams need them to decide who may see what.
+// This section finds the source queues of the whole store, of a plan and of a group. Scopes and teams need them to
+// decide who may see what.
 
 // placedSource is a source queue, with a parked or dead-letter queue through which its failures have reached the store.
 type placedSource struct {

@@ -16,7 +16,7 @@ import (
 //  1. It picks the matching buckets. A bucket is the messages that share their state and their [bin], and so their
 //     group, queues and reason.
 //  2. It takes candidates from those buckets, or from the search index if the filter has words.
-//  3. It tests their times in the table facts, and reads the messages only if a condition needs that (search_scan.go).
+//  3. It tests their times in the table facts, and reads the messages only if a condition needs that.
 //
 // Start at [startSearch] and [messageSearch.next].
 

@@ -10,7 +10,7 @@ import (
 
 // A [messageSearch] gets its candidates, newest first, in one of two ways. If the filter has words or names numbers,
 // [messageSearch.candidates] takes them from the search index or the filter. Otherwise [messageSearch.newestInBuckets]
-// lists the matching buckets. A [stateBucket] is the messages with the same state, group, queues and reason.
+// lists the matching buckets.
 
 // newestInBuckets returns the n highest numbers below the cursor in the matching buckets. It merges the buckets: it
 // asks each for its highest number, its head, and reads on only in those that can contribute. So it needs only the

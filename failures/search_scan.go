@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Some conditions, such as a comparison with a field of the body, need the message itself. This file is that last and
-// slowest step of a [messageSearch].
+// Some conditions, such as a comparison with a field of the body, need the message itself. This section is that last
+// and slowest step of a [messageSearch].
 
 // filterByContent reads the messages, and keeps those that match the conditions in s.scanned: those that neither a
 // [bin] nor the search index can answer. If the messages are too large for one batch, it moves the cursor back, so that

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
-// If a body cannot be decoded, a search cannot tell whether it matches. This file finds such messages, so that a result
-// can say how many it could not check.
+// If a body cannot be decoded, a search cannot tell whether it matches. This section finds such messages, so that a
+// result can say how many it could not check.
 
 // countUnreadable counts the bodies in the matching buckets that could not be decoded. It returns 0 if the filter has
 // no condition on bodies.

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// This file drives a [messageSearch] in steps: for one page within a time limit, or through all matches in many short
-// transactions.
+// This section drives a [messageSearch] in steps: for one page within a time limit, or through all matches in many
+// short transactions.
 
 // searchTimeout is how long a person waits for a page or a count.
 const searchTimeout = 3 * time.Second

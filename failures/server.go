@@ -17,7 +17,7 @@ import (
 )
 
 // A [Server] runs the store's background tasks, each in a goroutine that repeats it. [Server.Run] lists them. One task
-// polls the database, and wakes the others when they have work (server_work.go).
+// polls the database, and wakes the others when they have work ([workWatcher]).
 
 // Server does the background work of a store. It takes messages out of queues, groups them, carries out plans, sends
 // notifications, and removes old data. Several may serve one store.

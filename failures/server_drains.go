@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/drainbudget"
 )
 
+// A server runs a drain ([queueDrainer]) for each failure queue that it empties. This file has the set of drains, the
+// loop of one, and how they take turns.
+
 // drainSet runs a [queueDrainer] for each queue that a server should empty into the store: those of its configuration,
 // and those that [Server.SetFoundQueues] has named.
 type drainSet struct {

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// This file is what a [Server] does before its tasks start: it waits for the database, migrates it, and records its own
-// configuration there.
+// This section is what a [Server] does before its tasks start: it waits for the database, migrates it, and records its
+// own configuration there.
 
 // open calls [Server.prepare] until that succeeds, or fails with an error that waiting cannot cure. It returns no error
 // if ctx ends.

@@ -8,7 +8,7 @@ import (
 )
 
 // A source queue raises an alarm when it gets new dead letters. Package queuestate notices that from counts, and this
-// file gathers them for each poll: from the store, and from the dead-letter queues that stay on the broker.
+// section gathers them for each poll: from the store, and from the dead-letter queues that stay on the broker.
 
 // deadLetterCounts has the numbers of failed messages of all source queues, at one poll.
 type deadLetterCounts struct {

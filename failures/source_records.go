@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Servers poll the brokers about each source queue, which is a queue that a service consumes. Package queuestate folds
-// the polls into a record for each queue, and judges from that whether the queue is flowing, stalled and so on. This
-// file loads and saves those records, so that all servers agree. A record's Track is what the polls have shown.
+// Servers poll the brokers about each source queue. Package queuestate folds the polls into a record for each queue,
+// and judges from that whether the queue is flowing, stalled and so on. This file loads and saves those records, so
+// that all servers agree, and shows them to callers. A record's Track is what the polls have shown.
 
 const (
 	// unwatchedAfter is how long a queue is still shown once the polls of its broker have stopped asking about it.

@@ -20,7 +20,7 @@ import (
 // command are meant to call it, and its result may change in any release.
 func (s *Store) SourceQueues() queuestate.Store { return sourceQueues{db: s.db.lasting()} }
 
-// sourceQueues implements [queuestate.Store], whose comments describe its methods. source_records.go explains a queue's
+// sourceQueues implements [queuestate.Store], whose comments describe its methods. [sourceRecords] keeps each queue's
 // record, with its polls (Track), controls and replicas.
 type sourceQueues struct{ db database }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
+// This file has the [Status] of the store, and the warnings that follow from it.
+
 // Books holds the counters that account for every message that has ever arrived.
 type Books struct {
 	Arrived int64           `json:"arrived"`

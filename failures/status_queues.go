@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
-// This file has the parts of a [Status] that are about queues.
+// This section has the parts of a [Status] that are about queues.
 
 // Place is a parked or dead-letter queue from which the store takes messages, or once did.
 type Place struct {

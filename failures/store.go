@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 )
 
+// This file opens a [Store], and has the transactions ([tx]) in which all of the package reads and writes it.
+
 // Operations return these errors, and wrap those of package store.
 var (
 	// ErrNoStore: the database has no failure store.

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// This file has helpers for queries, and for the values in their columns. A query returns no error: a failure is
+// This section has helpers for queries, and for the values in their columns. A query returns no error: a failure is
 // recorded in the transaction, which then rolls back and returns it.
 
 // sqlArgs is the arguments of a statement, or the pointers into which its columns are scanned.

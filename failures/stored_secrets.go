@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// The setting sensitive_keys is a rule that names secret messages, which the store drops when they arrive. But it can
-// have secrets that arrived before their rule, or that an older release did not recognise by their queue's name. The
-// rule neither deletes nor rewrites those. Instead, each is flagged as hidden when it is loaded, except by
-// [Store.Rescue], so that pages, searches, plans and commands treat it as a secret for as long as the rule matches it.
+// The store can have secrets that arrived before their rule, or that an older release did not recognise by their
+// queue's name. The rule neither deletes nor rewrites those. Instead, each is flagged as hidden when it is loaded,
+// except by [Store.Rescue], so that pages, searches, plans and commands treat it as a secret for as long as the rule
+// matches it.
 
 // counterHiddenSecrets is the [secretsDigest] for which the groups and the index were made.
 const counterHiddenSecrets = "hidden_secrets"

@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// A [Team] may have a limit on the bytes of its stored messages. This file measures them, and stops the drains, which
-// empty failure queues into the store, for a team that is at its limit. team_limit_room.go then removes messages that
-// have been dealt with.
+// A [Team] may have a limit on the bytes of its stored messages. This file measures them, and stops the drains for a
+// team that is at its limit. [makeRoomForTeams] then removes messages that have been dealt with.
 
 const (
 	// maxMeasured is the most messages whose sizes one transaction adds up.

@@ -10,6 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
+// This file decides whether a replay's trial has passed: by the outcomes of its copies, or by silence.
+
 // Trial is the state of a replay's gradual start, which keeps it from sending all its messages while the bug is still
 // there. The plan sends one message, then five, then a tenth of all, and waits for their outcomes after each step. It
 // stops if more than one in twenty have failed, even after the last step. A copy that succeeds on its retry has not

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
-// A [Trial] waits for the outcomes of its first copies, but a consumer without Holdfast reports none. The store only
-// hears of a copy that fails, when that reaches a dead-letter queue. So the trial takes silence for success, once the
-// copies have had time to fail. This file decides when silence counts, and how long it must last.
+// A consumer without Holdfast reports no outcomes. The store only hears of a copy that fails, when that reaches a
+// dead-letter queue. So a [Trial] takes silence for success, once the copies have had time to fail. This section
+// decides when silence counts, and how long it must last.
 
 // trackSilence starts, continues or resets the wait for failures, and reports whether it has lasted long enough to
 // assume success. It explains the wait in Note.

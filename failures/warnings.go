@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has the warnings about the store and about a plan, which the command line and the console share.
+// This section has the warnings about the store and about a plan, which the command line and the console share.
 
 // UnknownRelease is the release, or version, of a service that has not named one. Two messages with this value may come
 // from different releases.

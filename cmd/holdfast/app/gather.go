@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// The doctor checks a setup for faults in two steps. Gather, in this file, asks each source of information, such as the
-// broker or the database, and collects the answers in [doctor.Facts]. Package doctor then checks those facts without
-// further requests. Each source has a probe, and the other gather_* files implement them.
+// The doctor works in two steps. Gather, in this file, asks each source of information, such as the broker or the
+// database, and collects the answers in [doctor.Facts]. Package doctor then checks those facts without further
+// requests. Each source has a probe, and the other gather_* files implement them.
 
 // DefaultObserve is the time between two snapshots of RabbitMQ, whose difference shows stalls and growth. It is longer
 // than RabbitMQ's statistics interval of 5 s.
@@ -72,8 +72,8 @@ type GatherConfig struct {
 	// outbox.
 	ExpectFailureStore bool
 
-	// FailureStore is a second database, which has the failure store: the tables into which serve moves failed
-	// messages. It is set if Store is MySQL, which cannot hold those.
+	// FailureStore is a second database, which has the failure store. It is set if Store is MySQL, which cannot hold
+	// those.
 	FailureStore StoreConfig
 
 	// StoreOptional says that Store comes from DATABASE_URL, and so may belong to another program.

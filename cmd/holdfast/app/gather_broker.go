@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
+// This file has the probes that ask a broker through its driver: the survey of its queues, and the check of a service's
+// login.
+
 // brokerProbe asks a broker that is not RabbitMQ for a survey: its driver's status report about the broker and some
 // queues.
 func (c GatherConfig) brokerProbe() sourceProbe {
@@ -163,8 +166,8 @@ func countAlreadyReported(survey *broker.Survey, q queues.FailureQueue) (n int) 
 	return n
 }
 
-// drainedParkedQueues returns the parked queues whose messages serve moves into its database, the failure store. Such a
-// queue is empty even though messages have failed. Where it cannot find that out, it adds a note to the survey.
+// drainedParkedQueues returns the parked queues whose messages serve moves into the failure store. Such a queue is
+// empty even though messages have failed. Where it cannot find that out, it adds a note to the survey.
 func drainedParkedQueues(ctx context.Context, b Broker, survey *broker.Survey) (names []string) {
 	drainer, can := b.(broker.Drainer)
 	for i := range survey.Sources {

@@ -12,7 +12,7 @@ import (
 )
 
 // databaseProbe asks c.Store about all that Holdfast may keep there: an outbox, an inbox, messages that consumers have
-// set aside, and the failure store, into which serve moves failed messages.
+// set aside, and the failure store.
 func (c GatherConfig) databaseProbe() sourceProbe {
 	name := c.Store.displayName()
 	return sourceProbe{source: doctor.SourceStore, name: "the database " + name, run: func(ctx context.Context) (func(*doctor.Facts), error) {

@@ -11,8 +11,8 @@ import (
 )
 
 // On RabbitMQ, a message can go round without end in two ways: its consumer requeues it, or it is dead-lettered into a
-// delay queue that leads back. If that is slow, two snapshots miss it. This file looks for such loops in the broker's
-// recent statistics, and then reads messages to name the ones that loop, which are called suspects.
+// delay queue that leads back. If that is slow, two snapshots miss it. This section looks for such loops in the
+// broker's recent statistics, and then reads messages to name the ones that loop, which are called suspects.
 
 // maxLoopRequests bounds the requests for the recent statistics of single queues.
 const maxLoopRequests = 100

@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
+// This file has the probe that asks RabbitMQ's management API.
+
 // rabbitMQProbe asks the management API. It takes two snapshots, c.Observe apart. It takes just one if c.Observe is 0,
 // if c.Before supplies the earlier one, or if statistics are off, so that a second would show nothing new.
 func (c GatherConfig) rabbitMQProbe() sourceProbe {

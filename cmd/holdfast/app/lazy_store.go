@@ -59,8 +59,8 @@ func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 	return status, err
 }
 
-// Failures returns the metrics of the failure store, into which serve moves failed messages: their number by state,
-// queue and owner, and how long messages wait in each queue that serve watches.
+// Failures returns the metrics of the failure store: their number by state, queue and owner, and how long messages wait
+// in each queue that serve watches.
 func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	s, err := l.get(ctx)
 	if err != nil {

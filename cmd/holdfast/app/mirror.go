@@ -11,9 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
+// This file makes the mirror on which `holdfast console` works: it finds the failure queues to copy, and watches their
+// work queues. Start at [StoreService.Mirror].
+
 // Mirror sets up `holdfast console`, which shows the primary broker's failed messages without moving them. It returns a
-// mirror, which does not run yet: a temporary copy of those messages, in svc's database. Use it instead of
-// [StoreService.Server].
+// mirror, which does not run yet, and keeps its copies in svc's database. Use it instead of [StoreService.Server].
 //
 // Each of names is a work queue, a topic or a failure queue. Without names, the mirror finds all failure queues.
 // acceptCharge allows a first read that has side effects, such as counting as a delivery.

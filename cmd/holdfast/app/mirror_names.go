@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// This file turns the operands of `holdfast console` into the failure queues whose messages it shows. People type what
-// they know: a work queue, a topic or a dead-letter queue.
+// This section turns the operands of `holdfast console` into the failure queues whose messages it shows. People type
+// what they know: a work queue, a topic or a dead-letter queue.
 
 // list returns the failure queues for the names on the command line, or all if there are none. It records in
 // s.resolvedNames what those names mean.

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// `holdfast console` works on a mirror, a temporary copy of a broker's failed messages, and runs no serve. To show the
-// queues' states all the same, it polls them with serve's [queueWatch], and feeds that from the mirror.
+// `holdfast console` runs no serve. To show the queues' states all the same, it polls them with serve's [queueWatch],
+// and feeds that from the mirror.
 
 // WatchForMirror polls the queues until ctx ends, so that `holdfast console` shows the same states as serve would. It
 // polls more often at first. Call [StoreService.Mirror] before.

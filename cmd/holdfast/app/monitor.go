@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// A [BrokerMonitor] runs the doctor at intervals, and answers serve's health checks from the last result.
+
 // BrokerMonitorConfig configures a [BrokerMonitor].
 type BrokerMonitorConfig struct {
 	// Examine gathers the facts of one poll, as [Gather] does. before is the previous poll's snapshot of RabbitMQ, or
@@ -36,7 +38,7 @@ type BrokerMonitorConfig struct {
 	keepRunning bool
 
 	// storeMonitor is the monitor of serve's primary broker, or nil if this is that monitor. It alone polls the failure
-	// store, the database of failed messages, and reports the findings about it.
+	// store, and reports the findings about it.
 	storeMonitor *BrokerMonitor
 }
 

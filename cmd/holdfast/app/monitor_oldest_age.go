@@ -25,9 +25,9 @@ const (
 	oldestAgeTimeout = 10 * time.Second
 )
 
-// oldestAgeCache supplies the metric for the age of the oldest message in each parked queue, where failed messages wait
-// for a person. RabbitMQ reports that age only if the message has a timestamp, so otherwise the cache browses the
-// message. A read can count as a delivery, so the cache reads again only if that message may have left.
+// oldestAgeCache supplies the metric for the age of the oldest message in each parked queue. RabbitMQ reports that age
+// only if the message has a timestamp, so otherwise the cache browses the message. A read can count as a delivery, so
+// the cache reads again only if that message may have left.
 type oldestAgeCache struct {
 	sifter      broker.Sifter
 	vhost       string

@@ -1,8 +1,8 @@
 package app
 
 // On JetStream, a queue's full name is STREAM/CONSUMER. The embedded broker also accepts a plain name, which is the
-// consumer's name alone, so that a program can use the same names there as on RabbitMQ. The methods in this file look
-// up the full name, and pass it to the JetStream driver.
+// consumer's name alone, so that a program can use the same names there as on RabbitMQ. The methods in this section
+// look up the full name, and pass it to the JetStream driver.
 
 import (
 	"cmp"

@@ -9,6 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file turns a URL into each driver's configuration, and opens the driver. [Open] chooses by the URL's scheme.
+
 func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
 	driverConfig := rabbitmq.Config{
 		URL: cfg.URL, Namespace: cfg.Namespace, SharedParked: cfg.SharedParked, Name: cfg.Name,

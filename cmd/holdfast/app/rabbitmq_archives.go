@@ -9,8 +9,8 @@ import (
 )
 
 // Some sites bind a second queue to a dead-letter exchange, as an archive: it gets a copy of each dead letter. Holdfast
-// must not count those copies as further failures, or empty the archive in a replay. This file finds such queues from
-// the bindings. A "source" is the work queue whose dead letters are followed.
+// must not count those copies as further failures, or empty the archive in a replay. This section finds such queues
+// from the bindings.
 
 // markArchives fills two fields of each queue, by source. Twins are the other queues that get some of the same dead
 // letters. CopiesOf is set where the bindings prove that the queue is an archive, and names the queue with the

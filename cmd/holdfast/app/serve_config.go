@@ -33,9 +33,9 @@ const (
 	localFolder = "holdfast-data"
 )
 
-// ServeConfig is the configuration of `holdfast serve`: its brokers, its console, and the failure store, which is the
-// database into which it moves failed messages. [ServeConfig.Read] fills it from a file, the command adds its flags,
-// and [ServeConfig.Complete] checks the result. docs/run/serve.md lists the settings.
+// ServeConfig is the configuration of `holdfast serve`: its brokers, its console, and the failure store.
+// [ServeConfig.Read] fills it from a file, the command adds its flags, and [ServeConfig.Complete] checks the result.
+// docs/run/serve.md lists the settings.
 type ServeConfig struct {
 	Store   StoreConfig
 	Brokers []*ServedBroker

@@ -29,7 +29,7 @@ type queueFinder struct {
 	latest atomic.Pointer[foundQueues] // nil before the first scan
 }
 
-// foundQueues is the result of a scan. A source is the work queue whose failures go to a failure queue.
+// foundQueues is the result of a scan.
 type foundQueues struct {
 	listed         []queues.FailureQueue // the failure queues; after an error, also some from earlier scans
 	failureSources                       // their sources

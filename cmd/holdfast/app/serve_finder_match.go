@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// This is the part of a [queueFinder] that decides whether serve takes a failure queue, which means moving its messages
-// into the failure store. An "entry" is one broker in serve's configuration, with its names and patterns under the
-// settings "queues" and "dead_letters".
+// This is the part of a [queueFinder] that decides whether serve takes a failure queue, by the names and patterns under
+// the settings "queues" and "dead_letters".
 
 // takerOf returns the finder whose entry in the configuration takes q, or nil. An entry that names q wins over one with
 // a pattern. No pattern takes a queue that may have live work.

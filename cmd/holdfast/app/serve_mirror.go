@@ -15,7 +15,7 @@ import (
 const storeProbeTimeout = 5 * time.Second
 
 // siteMirror lets the console of a serve that only watches show and replay dead letters. Such a serve stores no
-// messages, so it keeps a temporary copy of them, a mirror, in a SQLite file. The originals stay on the broker.
+// messages, so it keeps a mirror of them in a SQLite file. The originals stay on the broker.
 type siteMirror struct {
 	*failures.Mirror
 	store  *failures.Store // the copy

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Serve has two modes. It either moves failed messages from the brokers into a database, the failure store, or it only
-// watches the queues and raises alarms. No setting names the mode: it follows from what the configuration has.
+// Serve has two modes. It either moves failed messages from the brokers into the failure store, or it only watches the
+// queues and raises alarms. No setting names the mode: it follows from what the configuration has.
 
 // OnlyWatches reports whether serve only raises alarms, and moves no message from any broker into a store.
 func (c *ServeConfig) OnlyWatches() bool {

@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// serve's configuration can name a queue by a pattern, by a short name or by an address. This file turns each into the
+// names that the broker uses.
+
 // queuePattern is an entry of serve's file that matches queues: a glob such as orders.*, or one queue's name.
 type queuePattern struct {
 	Named

@@ -20,8 +20,7 @@ import (
 const maxWatchedQueues = 2000
 
 // watchReason is why serve asks about a queue. A greater one outranks a smaller one. From usesHoldfast on, serve also
-// counts the queue's hold queue, where Holdfast's consumers keep failing messages while their service seems to be at
-// fault.
+// counts the queue's hold queue.
 type watchReason int
 
 const (

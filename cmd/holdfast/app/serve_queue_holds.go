@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// While a service seems to be at fault, as after a bad deploy, Holdfast's consumers keep its failing messages in a hold
-// queue, and try them again later. The work queue then looks empty, so a [queueWatch] counts the hold queue too.
+// A work queue whose messages are held looks empty, so a [queueWatch] counts the hold queue too.
 
 // askAboutHoldQueue counts the held messages of q. Where a count costs money, the hold queue is skipped for some polls,
 // and q gets the last count. allNames are the queues that RabbitMQ lists.

@@ -14,12 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
-// This file has one poll of a [queueWatch]: it gets the numbers of each watched queue. On RabbitMQ, most come from the
-// doctor's last snapshot of the management API. For the rest, the watch asks the driver about one queue at a time,
+// This section has one poll of a [queueWatch]: it gets the numbers of each watched queue. On RabbitMQ, most come from
+// the doctor's last snapshot of the management API. For the rest, the watch asks the driver about one queue at a time,
 // which is called a question here. Questions are limited in number and time, so many queues take turns.
 //
 // If a queue's consumers may use Holdfast (its reason is at least usesHoldfast), the watch also counts its hold queue.
-// They keep failing messages there while their service seems to be at fault.
 
 const (
 	maxConcurrentQuestions = 4

@@ -15,6 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
+// A [queueWatch] polls the work queues of one broker, and hands their numbers to the store, which raises the alarms.
+// serve_queue_choice.go decides which queues those are.
+
 const (
 	queueWatchInterval = 15 * time.Second // the interval at which the failure store's server polls the watches
 	queueWatchTimeout  = 15 * time.Second // for the questions about one queue
@@ -23,8 +26,8 @@ const (
 // queueWatch collects the numbers of one broker's work queues, such as their backlog and consumers. From those, the
 // failure store's server judges each queue's state, and raises alarms.
 //
-// [surveyQueues] has the steps of one poll. serve_queue_choice.go chooses the queues, serve_queue_poll.go counts them,
-// serve_queue_limits.go looks up their limits, and serve_queue_dead_letters.go adds their dead letters.
+// [surveyQueues] has the steps of one poll. serve_queue_choice.go chooses the queues, [queueWatch.poll] counts them,
+// [queueWatch.addLimits] looks up their limits, and [queueWatch.addDeadLetters] adds their dead letters.
 type queueWatch struct {
 	console.Broker // its Look returns the doctor's last poll
 	settings       watchSettings

@@ -11,6 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+// A [Site] runs serve's work on its brokers. This file has its start, its scans for failure queues, and its metrics and
+// health.
+
 // minCostlyScanInterval is the shortest time between two scans on SQS and Pub/Sub, where listing the failure queues
 // takes paid calls for each queue.
 const minCostlyScanInterval = 5 * time.Minute

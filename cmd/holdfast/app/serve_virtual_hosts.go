@@ -17,7 +17,7 @@ import (
 
 // An entry of serve's file with the setting virtual_hosts, such as "shop-*", stands for several brokers. Besides the
 // entry itself, each matching virtual host of its RabbitMQ becomes a broker called ENTRY.HOST, with the entry's
-// settings. This file makes those brokers. serve_virtual_hosts_watch.go keeps the list of hosts up to date.
+// settings. This file makes those brokers, and keeps the list of hosts up to date.
 
 func (b *ServedBroker) readVirtualHosts(v settings.Value) {
 	pattern, err := triage.ParseGlob(v.Text())

@@ -18,6 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// This file is `holdfast serve --check`. Start at [StoreService.Check].
+
 // Check implements `holdfast serve --check`. It connects to the database, the brokers and the inboxes, and moves no
 // message. It describes what serve would do by calling say for each line, and returns all that fails. Each step has the
 // whole timeout.

@@ -1,7 +1,6 @@
 package jetstream
 
-// This file lists the streams and consumers of a NATS account. Holdfast calls a consumer a queue, or a source, and
-// names it STREAM/CONSUMER.
+// This file lists the streams and consumers of a NATS account.
 
 import (
 	"context"

@@ -1,7 +1,6 @@
 package jetstream
 
-// Settling a delivery has up to two steps: a failed message is first copied to one of Holdfast's streams (settle.go),
-// and then the original is acknowledged. This file does the second step, in batches.
+// This section acknowledges the originals, in batches.
 
 import (
 	"errors"

@@ -299,8 +299,7 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	return queue + parkedSuffix, false
 }
 
-// HoldPlace returns the name of the hold queue, where messages of queue wait for a long time and then return by
-// themselves.
+// HoldPlace returns the name of queue's hold queue.
 func (b *Broker) HoldPlace(queue string) string { return queue + holdSuffix }
 
 // RetryPlace returns where the retries of queue wait, whatever their delay.

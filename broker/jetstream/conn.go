@@ -15,6 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
+// This file has one connection to NATS: how it is made and how it ends, the requests on it, and the check of the
+// server's version.
+
 const (
 	// With these, the client gives up a connection that has been silent for about 20 s.
 	pingInterval = 10 * time.Second

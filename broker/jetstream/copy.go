@@ -1,7 +1,6 @@
 package jetstream
 
-// To retry or park a failed message, the driver publishes a copy of it. The copy carries failure headers
-// ([broker.Capture]), which record its attempts, errors and origin. This file builds such copies.
+// This file builds the copy, with its failure headers, by which a failed message is retried or parked.
 
 import (
 	"fmt"

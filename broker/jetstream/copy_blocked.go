@@ -1,8 +1,8 @@
 package jetstream
 
-// A replay publishes a copy of a failed message, and removes the original only after the copy is confirmed. But a
-// stream with discard=new can be full of the failed messages themselves, and then no replay gets any further. This file
-// detects that beforehand, and says what to do.
+// A replay removes an original only after its copy is confirmed. But a stream with discard=new can be full of the
+// failed messages themselves, and then no replay gets any further. This section detects that beforehand, and says what
+// to do.
 
 import (
 	"bytes"

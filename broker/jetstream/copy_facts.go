@@ -1,8 +1,7 @@
 package jetstream
 
-// A replay publishes copies of failed messages. If they go to a user's stream that is at a limit, the server either
-// refuses them (DiscardNew), or deletes old messages to make room (DiscardOld). This file tells the replay about those
-// limits beforehand.
+// If the copies of a replay go to a user's stream that is at a limit, the server either refuses them (DiscardNew), or
+// deletes old messages to make room (DiscardOld). This file tells the replay about those limits beforehand.
 //
 // Deleting an old message does harm if it is still "needed": a consumer has not acknowledged it, or it has failed. A
 // stream with LimitsPolicy also keeps acknowledged messages, which are not needed. The other policies remove those.

@@ -16,11 +16,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// To retry a message, or to park it for a person, the driver publishes a copy with additional headers. A server takes
-// no more than max_payload in one message, and 64 KiB of headers, and the original may have used all of that. Such a
-// copy travels in parts, which hold its headers and its body, and are stored first. Then comes a message without a body
-// that names the parts. Only that last message is scheduled, delivered or parked, and its reader fetches the
-// parts.
+// A copy has more headers than its original. A server takes no more than max_payload in one message, and 64 KiB of
+// headers, and the original may have used all of that. Such a copy travels in parts, which hold its headers and its
+// body, and are stored first. Then comes a message without a body that names the parts. Only that last message is
+// scheduled, delivered or parked, and its reader fetches the parts.
 
 // headerParts is on the message that names the parts. Its value is "ID COUNT HEADERBYTES": the parts' id, their number,
 // and how many of their bytes are headers. readParts replaces that, in memory, by the stream sequences of the parts, so

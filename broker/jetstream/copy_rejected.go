@@ -1,8 +1,7 @@
 package jetstream
 
-// A replay publishes copies of failed messages. A stream rejects a copy that is too large, and with discard=new one for
-// which it has no room. That loses nothing, but a dry run should foresee it. A [queues.Headroom] describes a limit that
-// the copies may reach, and leads to a warning.
+// A stream rejects a copy that is too large, and with discard=new one for which it has no room. That loses nothing, but
+// a dry run should foresee it. A [queues.Headroom] describes a limit that the copies may reach, and leads to a warning.
 
 import (
 	"context"

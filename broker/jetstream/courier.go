@@ -1,8 +1,7 @@
 package jetstream
 
-// The failure store is a database into which Holdfast moves failed messages. A courier ([broker.Courier]) publishes
-// such messages to the broker again. This file builds those copies, and preserves the NATS headers that a
-// [broker.Message] cannot represent.
+// A courier ([broker.Courier]) publishes the failure store's messages to the broker again. This file builds those
+// copies, and preserves the NATS headers that a [broker.Message] cannot represent.
 
 import (
 	"context"

@@ -1,9 +1,8 @@
 package jetstream
 
-// When a message reaches MaxDeliver (it is "exhausted"), or a client terminates it, the server publishes an advisory
-// that names its sequence. If a stream keeps those advisories, Holdfast treats each as a dead letter, and shows the
-// message to which it points. A source is a consumer together with its stream. An accountIndex caches what one search
-// has looked up about the account's streams.
+// The server publishes an advisory when a message is exhausted, or a client terminates it. If a stream keeps those
+// advisories, Holdfast treats each as a dead letter, and shows the message to which it points. An accountIndex caches
+// what one search has looked up about the account's streams.
 
 import (
 	"context"

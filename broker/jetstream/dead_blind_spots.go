@@ -1,8 +1,8 @@
 package jetstream
 
 // Holdfast can list the failures of a service that uses another NATS client only as far as the server records them. A
-// blind spot is a reason why such a list may be incomplete. A queue is a consumer, named STREAM/CONSUMER. A bucket is a
-// key-value or object store, which is a stream underneath.
+// blind spot is a reason why such a list may be incomplete. A bucket is a key-value or object store, which is a stream
+// underneath.
 
 import (
 	"context"

@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// A message is exhausted after MaxDeliver deliveries. It stays in its stream, and the server has no call that lists
-// such messages. Holdfast learns of them in two ways:
+// An exhausted message stays in its stream, and the server has no call that lists such messages. Holdfast learns of
+// them in two ways:
 //
 //   - A stream may keep the server's advisories, which name them.
 //   - They can be inferred if the stream removes acknowledged messages. One that the consumer has passed, and that is
-//     still there, is then probably exhausted (dead_leftovers.go). These form the queue STREAM/CONSUMER.exhausted.
+//     still there, is then probably exhausted. These form the queue STREAM/CONSUMER.exhausted.
 //
 // The server's count of a consumer's redelivered messages (NumRedelivered) usually includes the exhausted ones, and
 // serves as a check. NumAckPending counts the messages in flight, which the exhausted ones are not.

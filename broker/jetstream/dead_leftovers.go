@@ -1,21 +1,20 @@
 package jetstream
 
-// A message is exhausted when it has reached MaxDeliver, and the server cannot list such messages. But a work queue and
-// an interest stream remove what is acknowledged, so a message that stays behind a consumer, a "leftover", is usually
-// exhausted. However, an acknowledged message stays, too:
+// A work queue and an interest stream remove what is acknowledged, so a message that stays behind a consumer, a
+// "leftover", is usually exhausted. However, an acknowledged message stays, too:
 //
 //   - until every other consumer has it. That includes mirrors and sources, whose consumers even a work queue admits;
 //   - after such a consumer is deleted, because a work queue then removes nothing;
 //   - for a moment after the acknowledgement, and in a cluster until the removal is replicated or repeated;
 //   - after a server was killed between the acknowledgement and the removal.
 //
-// A message that the consumer has skipped, after a reset or a change of its filter, stays as well. This file tells the
-// exhausted messages from all of these.
+// A message that the consumer has skipped, after a reset or a change of its filter, stays as well. This section tells
+// the exhausted messages from all of these.
 //
 // The evidence comes from the server's info on a consumer. Up to its ack floor, no message is in flight any more.
-// NumAckPending counts the messages in flight. NumRedelivered counts the unacknowledged messages that were delivered more
-// than once: those in flight again, and usually the exhausted ones ([conn.countsExhausted]). The server also announces an
-// exhausted message in an "advisory". If a stream has stored that, the message is listed there, and not inferred here.
+// NumAckPending counts the messages in flight. NumRedelivered counts the unacknowledged messages that were delivered
+// more than once: those in flight again, and usually the exhausted ones ([conn.countsExhausted]). If a stream has
+// stored the advisory about an exhausted message, the message is listed there, and not inferred here.
 
 import (
 	"context"

@@ -7,8 +7,7 @@ package jetstream
 //     that name a message on which it has given up;
 //   - STREAM.dlq: under subjects such as orders.dlq, in a stream that also has other messages.
 //
-// This file presents each as a queue of that name, which can be counted, scanned, and drained. To drain it is to move
-// its messages into the failure store, Holdfast's database of failures.
+// This file presents each as a queue of that name, which can be counted, scanned, and drained.
 
 import (
 	"cmp"

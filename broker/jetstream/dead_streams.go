@@ -1,9 +1,7 @@
 package jetstream
 
-// Services that use another NATS client keep their failed messages, or dead letters, in streams: as copies that they
-// publish themselves, or as advisories. An advisory is the server's notice that it has given up on a message, and names
-// that message's stream and sequence. This file reads them as a queue. The queue STREAM is a whole stream. STREAM.dlq
-// is only its advisories, and its subjects with a token such as "dlq".
+// This section reads a stream with dead letters or advisories as a queue. The queue STREAM is a whole stream.
+// STREAM.dlq is only its advisories, and its subjects with a token such as "dlq".
 //
 // A subject's tokens are separated by dots. In a filter, * matches one token, and > all that remain.
 

@@ -1,10 +1,7 @@
 package jetstream
 
-// A delivery is a message that a session has pulled. A session attaches Holdfast to an application's JetStream
-// consumer, the source. To settle a delivery is to finish with it, which usually ends in an acknowledgement (ack).
-//
-// To retry a failed delivery, Holdfast publishes a copy with failure headers ([broker.Capture]), which record its
-// attempts, errors and origin. The copy waits in a stream of Holdfast's, and returns through a second consumer there.
+// A delivery is a message that a session has pulled. To settle a delivery is to finish with it, which usually ends in
+// an acknowledgement (ack).
 
 import (
 	"fmt"

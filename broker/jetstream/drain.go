@@ -1,9 +1,7 @@
 package jetstream
 
-// To drain a queue is to move its messages into the failure store, which is a database. The queue is usually a source
-// (an application's consumer), or its parked queue, in which Holdfast keeps failed messages for a person. All parked
-// queues are subjects of one stream, the parked stream. Copies that wait for a retry are in Holdfast's other stream,
-// the work stream. Once they are due, the source's "back" consumer on that stream delivers them.
+// The queue of a drain is usually a source, or its parked queue. All parked queues are subjects of the parked stream,
+// while the copies that wait for a retry are in the work stream.
 
 import (
 	"cmp"

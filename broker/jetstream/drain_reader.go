@@ -24,9 +24,9 @@ const maxDrainBatch = 500
 // maxDrainBytes bounds the bytes that one pull asks for. Fetch adds room for one message of the largest size to it.
 const maxDrainBytes = 32 << 20
 
-// drainReader drains a queue: it pulls messages in batches for the failure store, a database, and removes them once
-// they are stored. It implements [sift.Queue]. The store also uses it to read receipts: the messages in which services
-// report how a replayed message has fared.
+// drainReader drains a queue: it pulls messages in batches for the failure store, and removes them once they are
+// stored. It implements [sift.Queue]. The store also uses it to read receipts: the messages in which services report
+// how a replayed message has fared.
 type drainReader struct {
 	conn  *conn
 	names names    // of Holdfast's own streams

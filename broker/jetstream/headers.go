@@ -1,8 +1,7 @@
 package jetstream
 
-// This file converts between NATS headers and a [broker.Message]. It also selects the headers of a copy, which the
-// driver publishes to retry, park or replay a message. Failure headers ([broker.Capture]) are the ones in which
-// Holdfast records attempts and errors.
+// This file converts between NATS headers and a [broker.Message]. It also selects the headers of a copy, and encodes
+// those that the client would change or refuse.
 
 import (
 	"strings"

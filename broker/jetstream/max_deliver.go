@@ -17,11 +17,8 @@ import (
 
 // When a message reaches a consumer's MaxDeliver, the server never delivers it again, and sends an advisory. The
 // message need not be at fault: deliveries that were only prefetched, or given back, count too. So the driver takes it
-// over. It copies the message into Holdfast's own stream (the work stream), under the subject from which the session
-// reads the retries that are due (the back subject). Only Holdfast's own limit applies there. It then acknowledges the
-// original, so that a work queue does not keep it.
-//
-// The source is the application's consumer that the session reads.
+// over. It copies the message into the work stream, under the back subject. Only Holdfast's own limit applies there. It
+// then acknowledges the original, so that a work queue does not keep it.
 
 // maxDeliverWatcher takes over such messages for a session.
 type maxDeliverWatcher struct {

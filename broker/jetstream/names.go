@@ -1,8 +1,6 @@
 package jetstream
 
-// This file names the driver's queues, streams and subjects. Failed messages are copied into two streams. The work
-// stream has the copies that wait for a retry or in a hold (a long wait), and the copies that have come back when their
-// time was up. The parked stream has the copies that are kept for a person.
+// This file names the driver's queues, streams and subjects.
 
 import (
 	"fmt"

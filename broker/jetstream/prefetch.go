@@ -1,10 +1,10 @@
 package jetstream
 
-// The prefetch is the most messages that a session may have requested or received without having settled them. Each
-// such message takes one slot. This file counts the slots, and buffers deliveries between the puller and Receive. The
-// puller (pull.go) is the goroutine that asks the server for messages, with a pull request for the free slots.
+// Each message that a session has requested or received, and not yet settled, takes one slot of its prefetch. This file
+// counts the slots, and buffers deliveries between the puller and Receive. The puller (pull.go) is the goroutine that
+// asks the server for messages, with a pull request for the free slots.
 //
-// Over a slow network the prefetch may grow beyond what Consume was given (prefetch_adaptive.go).
+// Over a slow network the prefetch may grow beyond what Consume was given.
 
 import (
 	"context"

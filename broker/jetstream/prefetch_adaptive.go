@@ -1,7 +1,7 @@
 package jetstream
 
 // Over a slow network, handlers would wait for messages. Package prefetch then grows a session's prefetch beyond its
-// base size. This file gives it the measurements, and bounds the memory that a grown prefetch can take.
+// base size. This section gives it the measurements, and bounds the memory that a grown prefetch can take.
 
 import "github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 

@@ -1,8 +1,7 @@
 package jetstream
 
 // A message can be published to a user's stream, by its subject, or to one queue (STREAM/CONSUMER). For a queue that
-// Holdfast reads, it goes into Holdfast's own work stream, from which only that queue's sessions get it. Such a queue
-// is called a source. Each source also has a parked queue, of failed messages that are kept for a person.
+// Holdfast reads, it goes into Holdfast's own work stream, from which only that queue's sessions get it.
 
 import (
 	"context"

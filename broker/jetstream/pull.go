@@ -1,9 +1,7 @@
 package jetstream
 
 // A session pulls from two consumers in turn: the application's own (feedSource), and Holdfast's "back" consumer
-// (feedBack). The back consumer reads Holdfast's work stream, and delivers the copies of failed messages that return
-// after a retry's delay or a hold, which is a longer wait. Each requested or unsettled message takes one slot of the
-// session's prefetch.
+// (feedBack). Each requested or unsettled message takes one slot of the session's prefetch.
 
 import (
 	"errors"

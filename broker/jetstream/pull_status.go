@@ -1,11 +1,9 @@
 package jetstream
 
-// The server ends a pull request that it cannot fill with a status message. This file reads those, and decides whether
-// the session goes on.
+// The server ends a pull request that it cannot fill with a status message. This section reads those, and decides
+// whether the session goes on.
 //
-// A feed is one of the two consumers from which a session pulls: the application's own, or Holdfast's consumer of
-// retries (feedBack). The session's Probe looks the application's consumer up, and fails if that is gone or no longer
-// usable.
+// The session's Probe looks the application's consumer up, and fails if that is gone or no longer usable.
 
 import (
 	"context"

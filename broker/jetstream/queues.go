@@ -1,12 +1,10 @@
 package jetstream
 
-// For each source (STREAM/CONSUMER), Holdfast keeps copies of failed messages in two streams of its own. The work
-// stream has those that wait for a retry, those in a hold (a longer wait), and those that are due. When a wait is over,
-// the server moves the copy to the source's "back" subject, from which Holdfast's back consumer delivers it. The parked
-// stream has those that are kept for a person.
+// The work stream has a source's copies that wait for a retry, those that are held, and those that are due. The parked
+// stream has the parked ones.
 //
-// Operators address each group as a queue, by a suffix on the source's name. This file maps those names to subjects and
-// to ranges of messages.
+// Operators address each group as a queue, by a suffix on the source's name. This section maps those names to subjects
+// and to ranges of messages.
 
 import (
 	"cmp"

@@ -1,9 +1,8 @@
 package jetstream
 
-// A queue, or source, is a JetStream consumer (STREAM/CONSUMER). A copy of a failed message, as for a replay, can reach
-// it by two routes. A session (Holdfast's subscription to a queue) also reads a private "back" consumer on Holdfast's
-// work stream, so a copy there reaches that queue alone. Any other client gets only what is published to the queue's
-// own stream. This file finds out which kind of client reads a queue.
+// A copy of a failed message, as for a replay, can reach a queue by two routes. A session also reads a private "back"
+// consumer on Holdfast's work stream, so a copy there reaches that queue alone. Any other client gets only what is
+// published to the queue's own stream. This file finds out which kind of client reads a queue.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package jetstream
 
-// When a failure store (a database of failed messages) replays a message, the consumer reports the outcome in a receipt
-// ([broker.News]). Receipts wait in a queue of the store, which the interfaces call its box.
+// When a failure store replays a message, the consumer reports the outcome in a receipt ([broker.News]). Receipts wait
+// in a queue of the store, which the interfaces call its box.
 
 import (
 	"context"

@@ -12,8 +12,7 @@ import (
 // then "lapsed", and the server gives the message to the next client that pulls. Other drivers share the same logic in
 // internal/driver/lease/renew.go.
 //
-// A session is one subscription to a queue. It reads two JetStream consumers, its "feeds": the application's, and
-// Holdfast's own for retries. Times are clockReadings, which also count the time that the machine has slept.
+// Times are clockReadings, which also count the time that the machine has slept.
 
 // renewLoop reports progress on all deliveries, waiting or running, well before the ack wait ends. A delivery is due
 // after a quarter of the ack wait, and the loop checks every eighth. The rest is a margin for a busy machine.

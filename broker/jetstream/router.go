@@ -1,13 +1,9 @@
 package jetstream
 
-// A replay publishes a copy of a failed message for a queue (STREAM/CONSUMER). If Holdfast reads that queue, the copy
-// goes into Holdfast's work stream, where it reaches that queue alone. Another client does not read the work stream, so
-// its copy is redirected to a subject of the queue's own stream. A [broker.Target] names either a queue (Queue), or a
-// stream (Exchange) and a subject (Key).
-//
-// A dead-letter queue has the failures of a service that uses another client. It is a whole stream (STREAM), those
-// subjects of a stream that have a word such as dlq (STREAM.dlq), or the messages of a consumer that have reached
-// MaxDeliver (STREAM/CONSUMER.exhausted). A stream may also keep advisories, the server's reports on such messages.
+// This file decides where a message for one queue goes, such as the copy of a replay, and sends it there. If Holdfast
+// reads that queue, the copy goes into Holdfast's work stream, where it reaches that queue alone. Another client does
+// not read the work stream, so its copy is redirected to a subject of the queue's own stream. A [broker.Target] names
+// either a queue (Queue), or a stream (Exchange) and a subject (Key).
 
 import (
 	"cmp"
@@ -37,8 +33,8 @@ type router struct {
 	streams map[string]*targetStream // the settings of users' streams, by name; checkNoTransform loads them
 	warned  bool                     // it has warned of a queue that nobody has read
 
-	// A consumer may be deleted, or created again, after its lookup was cached. These let withConsumerCheck
-	// (router_verify.go) notice that.
+	// A consumer may be deleted, or created again, after its lookup was cached. These let withConsumerCheck notice
+	// that.
 	used     bool           // it has published before, so its lookups may be cached
 	routedBy time.Time      // the creation time of the consumer for which the latest publication was routed
 	check    *consumerCheck // the latest lookup, which several publications may share

@@ -1,7 +1,6 @@
 package jetstream
 
-// The router (router.go) chooses where the copy of a replayed message goes. This file sends it there, and caches the
-// configuration of the users' streams.
+// This section sends a copy on the route that was chosen, and caches the configuration of the users' streams.
 
 import (
 	"cmp"

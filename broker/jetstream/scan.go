@@ -3,9 +3,6 @@ package jetstream
 // Operators count, browse, replay and discard messages through this file. A scan ("sift") reads a queue's messages by
 // sequence, and asks its caller whether to keep, copy or drop each. The queue is a source (STREAM/CONSUMER), one of
 // Holdfast's queues for the source's failed messages (see queueKind), or another client's dead letters.
-//
-// Holdfast's queues lie in its own streams. A message that waits for a retry, or in a hold (a longer wait), is a
-// scheduled message there. Once it is due, Holdfast's "back" consumer delivers it along with the source's messages.
 
 import (
 	"bytes"

@@ -1,10 +1,7 @@
 package jetstream
 
 // This file searches an account for the queues in which failed messages wait: Holdfast's own, and the dead letters of
-// services that use another client. Holdfast's work stream has the messages that wait for a retry or in a hold (a
-// longer wait), and its parked stream those that are kept for a person. A source is a consumer, named STREAM/CONSUMER.
-// For each source that it reads, Holdfast has a "back" consumer on the work stream, for the messages whose wait is over.
-// An advisory is the server's report that a message was terminated or has reached MaxDeliver (is "exhausted").
+// services that use another client.
 
 import (
 	"context"

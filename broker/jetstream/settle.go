@@ -2,11 +2,8 @@ package jetstream
 
 // A settlement says what becomes of a delivery (its "fate"). A message that is done or discarded is just acknowledged.
 // A failed one is first copied, with failure headers ([broker.Capture]), into one of Holdfast's streams: as a scheduled
-// message for a retry or a hold (a long wait), or as a parked message that is kept for a person. The original is
-// acknowledged only after the server has confirmed the copy with a PubAck.
-//
-// A delivery comes from one of two consumers, its "feed": the application's own (feedSource), or Holdfast's, which
-// delivers the copies when they are due.
+// message for a retry or a hold, or as a parked message. The original is acknowledged only after the server has
+// confirmed the copy with a PubAck.
 
 import (
 	"bytes"

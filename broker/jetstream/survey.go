@@ -1,8 +1,7 @@
 package jetstream
 
 // A survey collects facts about streams and consumers for the command holdfast doctor, which judges them. Problems of
-// the server, the account or a stream go into the field Trouble, and whatever could not be read goes into Unknown. A
-// source is a consumer, named STREAM/CONSUMER. Holdfast retries its failed messages as copies, in a stream of its own.
+// the server, the account or a stream go into the field Trouble, and whatever could not be read goes into Unknown.
 
 import (
 	"context"

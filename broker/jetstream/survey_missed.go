@@ -1,7 +1,7 @@
 package jetstream
 
 // A stream's limits delete messages whether or not a consumer has got them, and the server does not count those. This
-// file infers such a loss from the sequence numbers of the stream and the consumer.
+// section infers such a loss from the sequence numbers of the stream and the consumer.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package jetstream
 
-// This file finds, for the command holdfast doctor, the messages on which a consumer is stuck: those that are stranded
-// after MaxDeliver deliveries, those that fill MaxAckPending, and those that are redelivered for ever.
+// This section finds the messages on which a consumer is stuck: those that are stranded after MaxDeliver deliveries,
+// those that fill MaxAckPending, and those that are redelivered for ever.
 
 import (
 	"context"

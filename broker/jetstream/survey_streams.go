@@ -1,7 +1,6 @@
 package jetstream
 
-// This file checks Holdfast's own two streams for the command holdfast doctor. The work stream has the failed messages
-// that wait for a retry or in a hold (a long wait). The parked stream has those that are kept for a person.
+// This section checks Holdfast's own two streams.
 
 import (
 	"context"

@@ -1,9 +1,9 @@
 package jetstream
 
 // A service that uses another NATS client can be stuck on a message that fails again and again. The command holdfast
-// park finds that message (a "suspect"), copies it into Holdfast's parked stream for a person, and acknowledges it for
-// the service. A message is "open" while it is delivered and not acknowledged, and "closed" afterwards. The server
-// reports how many are open (NumAckPending), and the ack floor: the sequence up to which all are closed.
+// park finds that message (a "suspect"), copies it into the parked stream, and acknowledges it for the service. A
+// message is "open" while it is delivered and not acknowledged, and "closed" afterwards. The server reports how many
+// are open (NumAckPending), and the ack floor: the sequence up to which all are closed.
 
 import (
 	"cmp"

@@ -1,9 +1,7 @@
 package jetstream
 
-// The command holdfast park copies a message on which another client is stuck (a "suspect") into Holdfast's parked
-// stream, and acknowledges it. This file finds the messages that an operator has selected by sequence, id or filter. A
-// message is "open" while it is delivered and not acknowledged. One that is "closed" has either succeeded, or was given
-// up. The server reports how many are open (NumAckPending), and the ack floor: the sequence up to which all are closed.
+// This section finds the messages that an operator has selected by sequence, id or filter. A closed message has either
+// succeeded, or was given up.
 //
 // The command first shows a preview, and then parks the ids that this has returned. The service may finish an open
 // message in between, and that must not be parked. So the preview gives a closed message an id with a prefix, as in

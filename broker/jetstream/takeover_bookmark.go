@@ -1,8 +1,5 @@
 package jetstream
 
-// A takeover replaces a push consumer with a pull consumer of the same name, so it must delete the old one first. This
-// file keeps the old consumer's position and settings on the server meanwhile, in case the takeover is interrupted.
-
 import (
 	"context"
 	"crypto/sha256"

@@ -1,8 +1,7 @@
 package jetstream
 
-// A takeover replaces a push consumer with a pull consumer of the same name and position, and an undo restores the push
-// consumer. This file creates the new consumer, or successor, in both directions. t.bookmark has the position, and the
-// push consumer's settings.
+// This section creates the successor, for a takeover and for its undo. t.bookmark has the position, and the push
+// consumer's settings.
 
 import (
 	"context"

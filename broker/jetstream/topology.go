@@ -1,8 +1,7 @@
 package jetstream
 
-// This file checks the source, which is the application's own consumer, and creates what Holdfast needs for its failed
-// messages: the work stream, where copies wait for a retry or in a hold (a long wait); the "back" consumer, which reads
-// those copies when they are due; and the parked stream, which keeps copies for a person.
+// This file checks the source, and creates what Holdfast needs for its failed messages: the work stream, the back
+// consumer and the parked stream.
 
 import (
 	"context"

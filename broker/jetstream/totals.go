@@ -6,6 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
+// This file counts a queue's messages and failures, for the monitoring in holdfast serve.
+
 // Totals returns a consumer's counters, from which the command holdfast serve infers whether its messages fail.
 func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Totals, err error) {
 	ref, ok := parseQueueRef(queue)
@@ -42,7 +44,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	}
 	totals.Unsettled += int64(back.NumAckPending)
 	totals.DelayedOrHeld = int64(back.NumPending) + int64(back.NumAckPending)
-	// Add the copies that are not due yet: retries, and those in a hold, which is a longer wait.
+	// Add the copies that are not due yet: retries, and held ones.
 	for _, waitQueue := range []string{b.RetryPlace(queue, 0), b.HoldPlace(queue)} {
 		depth, err := b.Depth(ctx, waitQueue)
 		if err != nil {

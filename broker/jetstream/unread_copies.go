@@ -1,7 +1,6 @@
 package jetstream
 
-// Holdfast keeps copies of failed messages in its work stream, where they wait for a retry or in a hold (a longer
-// wait), and then become due. A service that has gone back to another client leaves them there, and nobody reads them.
+// A service that has gone back to another client leaves its copies in the work stream, and nobody reads them.
 
 import (
 	"context"

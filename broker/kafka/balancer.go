@@ -1,8 +1,7 @@
 package kafka
 
-// A member reads the application's topics (the sources), and the driver's own retry and hold topics, in which copies of
-// failed records wait. A copy should run at the member that owns its source partition. So when Holdfast leads the
-// group, it assigns the sources here, and its own topics to match them in balancer_copies.go.
+// A member reads the sources, and the driver's own retry and hold topics. A copy should run at the member that owns its
+// source partition. So when Holdfast leads the group, it assigns the sources here, and its own topics to match them.
 
 import (
 	"cmp"

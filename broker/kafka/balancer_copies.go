@@ -1,9 +1,8 @@
 package kafka
 
-// This file assigns the driver's own topics, in which copies of failed records wait, once the application's topics (the
-// sources) are assigned. When a copy's delay is over, it should run at the member that owns its source partition. So
-// each such member needs a partition of the retry topic, ideally the "due partition" that [retryLayout] sets apart for
-// that source partition.
+// This section assigns the driver's own topics, once the sources are assigned. When a copy's delay is over, it should
+// run at the member that owns its source partition. So each such member needs a partition of the retry topic, ideally
+// the "due partition" that [retryLayout] sets apart for that source partition.
 
 import (
 	"maps"

@@ -1,8 +1,8 @@
 package kafka
 
 // To retry, hold or park a record, a consumer writes a copy of it to the queue's retry, hold or parked topic, and only
-// then commits past the original. A hold is a long wait while a dependency is down, and a parked record waits for a
-// person. A [broker.Settlement] says which of them to do (Fate), and has the failure headers for the copy (Capture).
+// then commits past the original. A [broker.Settlement] says which of them to do (Fate), and has the failure headers
+// for the copy (Capture).
 
 import (
 	"cmp"

@@ -1,8 +1,7 @@
 package kafka
 
-// A failed record is settled by publishing a copy of it to a retry, hold or parked topic. The copies wait in a
-// [batcher], because one produce request costs the broker as much as the one offset commit that a whole prefetch of
-// successful records needs. The prefetch is the most records that may be delivered and unsettled at once.
+// The copies wait in a [batcher], because one produce request costs the broker as much as the one offset commit that a
+// whole prefetch of successful records needs.
 
 // A record keeps its slot of the prefetch until its copy is stored. Records whose copies wait for a batch take up at
 // most one in this many slots.

@@ -1,7 +1,7 @@
 package kafka
 
-// A replay publishes a copy of a failed record to its topic again. If that topic is compacted, and has got a newer
-// value or a tombstone for the key meanwhile, the copy would replace it. This file finds that out before the replay.
+// If the topic of a replay is compacted, and has got a newer value or a tombstone for a record's key meanwhile, the
+// copy would replace it. This section finds that out before the replay.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package kafka
 
-// Before Holdfast replays dead letters, by publishing copies of them to a target, it checks what could go wrong. This
-// file gathers the facts for that check: about the target, and about each message.
+// Before Holdfast replays dead letters to a target, it checks what could go wrong. This file gathers the facts for that
+// check: about the target, and about each message.
 //
 // A target is a topic, or a queue TOPIC/GROUP. The copies for a queue go to the first of these that applies:
 //   - the queue's retry topic, if Holdfast's consumers have read the queue;

@@ -1,8 +1,6 @@
 package kafka
 
-// A failed record waits as a copy in a retry or hold topic. It should not run at the same time as another record of its
-// key, so it runs at the member that owns its partition of the source topic. That partition is the copy's home. The
-// zero partitionID as a home means that any member may run the record.
+// The zero partitionID as a home means that any member may run the record.
 
 import (
 	"strconv"

@@ -1,7 +1,7 @@
 package kafka
 
 // Another tool may already have redriven a dead letter, that is, published it to its source topic again. A replay would
-// then repeat it. So before a replay, this file searches the source topic for a later record with the same key and
+// then repeat it. So before a replay, this section searches the source topic for a later record with the same key and
 // value.
 
 import (

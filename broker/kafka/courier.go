@@ -1,8 +1,7 @@
 package kafka
 
 // This file builds the copies that an operator's commands publish, such as the replay of a dead letter. The message
-// comes from a scan of a topic, from a file, or from the failure store, a database into which failed messages are
-// drained.
+// comes from a scan of a topic, from a file, or from the failure store.
 //
 // A record's position is the topic, partition and offset at which Holdfast first read it. Its source is the
 // application's topic in which it failed, and its home is the partition of the source to which its copy belongs. The

@@ -2,11 +2,10 @@ package kafka
 
 // A delivery is one record on its way through the consumer: claimed from its partition's buffer, received, handled, and
 // settled. Settling it may first publish a copy, to retry, hold or park the record, and ends with a commit unless it
-// fails. A held copy waits in the hold topic while a dependency is down. That topic is compacted, so settling a held
-// copy also publishes a tombstone, which deletes it.
+// fails. The hold topic is compacted, so settling a held copy also publishes a tombstone, which deletes it.
 //
-// The commit has a ledger, which lists the unsettled records and counts their deliveries. So records are normally
-// claimed as part of a commit, and one is asked for (dueNow) when a waiting record may have become free to claim.
+// The commit's ledger counts the deliveries. So records are normally claimed as part of a commit, and one is asked for
+// (dueNow) when a waiting record may have become free to claim.
 //
 // An unsettled delivery takes a slot of the prefetch. Once received, it also holds its record's key, so that later
 // records of that key wait (see orderKey for the exceptions). The session may recall it, as in a rebalance, which puts

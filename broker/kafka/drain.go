@@ -1,9 +1,9 @@
 package kafka
 
-// A drain moves the records of a dead-letter or parked topic into the failure store, a database. Kafka cannot delete
-// one record. So once it is stored, a record of a parked topic, which is compacted, gets a tombstone. For a dead-letter
-// topic its offset is noted in the driver's marks topic, which is called a mark (see scan_removals.go). The marks topic
-// also has a flag for each topic that is drained. In this file, a queue is such a topic.
+// A drain moves the records of a dead-letter or parked topic into the failure store. Kafka cannot delete one record. So
+// once it is stored, a record of a parked topic, which is compacted, gets a tombstone. For a dead-letter topic its
+// offset is noted in the driver's marks topic, as a mark (see scan_removals.go). The marks topic also has a flag for
+// each topic that is drained. In this file, a queue is such a topic.
 
 import (
 	"context"

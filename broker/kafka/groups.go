@@ -1,11 +1,11 @@
 package kafka
 
-// This file finds the queues of a cluster from its consumer groups. A queue is TOPIC/GROUP, or */GROUP if Holdfast's
-// consumers read a list or a pattern of topics. In code it is a source{topic, group}, and groupTopics is the "*".
+// This file finds the queues of a cluster from its consumer groups. In code a queue is a source{topic, group}, and
+// groupTopics is the "*".
 //
-// Not every topic that a group reads is a queue. Holdfast's consumers also read the driver's own topics, in which
-// copies of failed records wait. Their retry topic is named after their queue, so it shows which of the two forms they
-// use. A group that uses another client may read a replay topic, which takes the replayed records of one of its queues.
+// Not every topic that a group reads is a queue. Holdfast's consumers also read the driver's own topics. Their retry
+// topic is named after their queue, so it shows which of the two forms they use. A group that uses another client may
+// read a replay topic, which takes the replayed records of one of its queues.
 
 import (
 	"cmp"

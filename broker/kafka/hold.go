@@ -1,8 +1,7 @@
 package kafka
 
-// A held record waits as a copy in the compacted hold topic, for example while a dependency is down, and a tombstone
-// removes that copy. The consumer writes one when the hold is over. An operator writes one to take the record out
-// early, and then the consumer must not deliver it too.
+// The hold topic is compacted, and a tombstone removes a held copy from it. The consumer writes one when the hold is
+// over. An operator writes one to take the record out early, and then the consumer must not deliver it too.
 //
 // The operator's tombstone is at the end of the topic, which may be far beyond what the session has buffered. So a
 // second reader, the holdReader, looks ahead for tombstones before held records are delivered.

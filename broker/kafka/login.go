@@ -22,6 +22,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
+// This file logs in with SASL: it chooses the mechanism, and gets its password or token.
+
 // The values of the URL's parameter sasl.
 const (
 	saslSCRAM512 = "scram-sha-512"

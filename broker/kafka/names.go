@@ -1,8 +1,7 @@
 package kafka
 
-// Holdfast calls a consumer group on a topic a queue, and writes it as TOPIC/GROUP. For each queue, the driver has
-// three topics of its own for copies of failed records. This file names them. The names must never change, or the
-// records that wait in existing topics would be left behind.
+// For each queue, the driver has three topics of its own for copies of failed records. This file names them. The names
+// must never change, or the records that wait in existing topics would be left behind.
 
 import (
 	"crypto/sha256"

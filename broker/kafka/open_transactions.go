@@ -2,7 +2,7 @@ package kafka
 
 // A producer's open transaction hides its own records, and all later ones of the partition, from whoever reads only
 // committed records. The driver's scans read that way, so a group may seem to have nothing left while records pile up.
-// This file counts those records.
+// This section counts those records.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package kafka
 
 // Kafka refuses a whole batch that is larger than its topic's max.message.bytes, even if each record is small. The
-// producer can then only send the records one by one, which is slow. This file finds out how large a batch may be, so
-// that it does not come to that.
+// producer can then only send the records one by one, which is slow. This section finds out how large a batch may be,
+// so that it does not come to that.
 
 import (
 	"context"

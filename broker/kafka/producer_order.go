@@ -2,7 +2,7 @@ package kafka
 
 // Most records travel in batches, and the client keeps those in order. But two kinds must be sent alone, by another
 // client: a record that is too large for a batch, and the records of a batch that its topic has refused for its size.
-// This file keeps such a record in its place among the other records of its key.
+// This section keeps such a record in its place among the other records of its key.
 
 import (
 	"sync"

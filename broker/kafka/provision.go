@@ -1,12 +1,10 @@
 package kafka
 
 // This file says which topics and ACLs each role needs: as a script for an administrator, and as a check of this user's
-// grants. A queue is TOPIC/GROUP. Its consumer copies failed records to the queue's retry, hold and parked topics,
-// where they wait for the next attempt, for a dependency, or for a person.
+// grants. A queue's consumer copies failed records to the queue's retry, hold and parked topics.
 //
-// An operator, and the failure store (a database of failed messages), replay those records: they publish them again.
-// They also need the marks topic, which notes removed records because Kafka cannot delete one, and a receipt topic, in
-// which consumers report the outcomes of replays.
+// An operator and the failure store replay those records. They also need the marks topic, which notes removed records
+// because Kafka cannot delete one, and a receipt topic, in which consumers report the outcomes of replays.
 
 import (
 	"cmp"

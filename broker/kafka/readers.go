@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+// This file finds out which groups read a topic, and describes them.
+
 // readerIndex says which groups read each topic. Kafka can only be asked the other way round.
 type readerIndex struct {
 	cluster *cluster

@@ -1,9 +1,9 @@
 package kafka
 
 // When a consumer has handled a replayed message that asks for it, it reports the outcome ([broker.News]) in a receipt.
-// A box is a named inbox for receipts, and has a topic with one partition. A failure store, which keeps failed messages
-// in a database, collects those of its own box, and removes them. A command that waits for its replay watches a shared
-// box instead, and picks out its own receipts.
+// A box is a named inbox for receipts, and has a topic with one partition. A failure store collects those of its own
+// box, and removes them. A command that waits for its replay watches a shared box instead, and picks out its own
+// receipts.
 
 import (
 	"context"

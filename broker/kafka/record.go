@@ -1,7 +1,6 @@
 package kafka
 
-// To retry, hold or park a record, the driver writes a copy to one of its own topics. This file turns a record into
-// such a copy and back, so that a handler always sees what the producer wrote.
+// This section turns a record into a copy and back, so that a handler always sees what the producer wrote.
 
 import (
 	"crypto/rand"

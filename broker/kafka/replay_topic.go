@@ -1,8 +1,8 @@
 package kafka
 
-// A replay publishes copies of failed records for one group. A group that uses another client reads none of Holdfast's
-// topics, and a copy in its source topic would reach every group. So its service may also subscribe to a replay topic,
-// TOPIC.replay.GROUP. The service owns that topic, which has plain records.
+// A group that uses another client reads none of Holdfast's topics, and a copy in its source topic would reach every
+// group. So its service may also subscribe to a replay topic, TOPIC.replay.GROUP. The service owns that topic, which
+// has plain records.
 
 import (
 	"context"

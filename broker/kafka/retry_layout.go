@@ -1,8 +1,5 @@
 package kafka
 
-// A failed record waits as a copy in the retry topic. Once its delay is over, the copy is due. If another member owns
-// its source partition, it is forwarded to a retry partition of that member.
-
 import (
 	"cmp"
 	"slices"

@@ -1,8 +1,8 @@
 package kafka
 
 // A scan reads a topic, or the backlog of a group (the queue TOPIC/GROUP), for an operator, who may keep, copy or
-// remove each record. To replay a record is to copy it to where it is processed again, and then to remove it. Package
-// sift has the steps that all drivers share: its Mover removes a record only after its copy is confirmed.
+// remove each record. Package sift has the steps that all drivers share: its Mover removes a record only after its copy
+// is confirmed.
 //
 // Kafka cannot delete a single record. So a removal is itself a record, a tombstone or a note in a topic of the
 // driver's, and b.removals reads and writes those.

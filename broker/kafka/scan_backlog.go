@@ -2,8 +2,8 @@ package kafka
 
 // This file finds the records that wait in a topic, or for a group (the queue TOPIC/GROUP), without joining the group.
 // A partitionLog is one partition, with its range of offsets, and the set of those that are "gone": removed by an
-// operator, or settled (finished) by the group. Holdfast's commits carry a ledger, a list of the unsettled records,
-// because records can be settled out of order.
+// operator, or settled (finished) by the group. Holdfast's commits carry a ledger, because records can be settled out
+// of order.
 //
 // Holdfast's consumers also read the queue's retry topic, which has copies of failed records. These count unless they
 // have a delay. Its first partition has replays, which are due at once. In others, copies wait for their delay, and may

@@ -1,8 +1,6 @@
 package kafka
 
-// Kafka cannot delete one record. So when an operator replays, discards or stores a dead letter, the driver writes a
-// mark, a record in its own compacted topic that says which offsets are removed. Later scans hide those offsets. The
-// driver's parked and hold topics have tombstones instead (see scan_removals.go).
+// Marks lie in a compacted topic of the driver's. Later scans hide the offsets that they list.
 
 import (
 	"context"
@@ -56,7 +54,7 @@ type markIndex struct {
 
 	// These are for servers without topic ids, where the marks of a deleted topic would hide the records of a new one
 	// with its name. To tell the two apart, a mark's value has the offset and the timestamp of a removed record (a
-	// recordIdentity). See scan_marks_timed.go.
+	// recordIdentity). See [timedMarks].
 	timed map[logID]timedMarks // the marks with those values, from which removed is computed
 	stale map[logID][]string   // the keys of marks that belong to a deleted topic of the same name
 }

@@ -1,9 +1,8 @@
 package kafka
 
-// A mark is a record in the driver's marks topic that hides a range of removed offsets of another topic. Its key has
-// that topic's id. Some servers have no topic ids, so the marks of a deleted topic would hide the records of a new one
-// with its name. There, a mark's value identifies one removed record, as OFFSET@TIMESTAMP. If the topic has another
-// record at that offset, or does not reach it, its marks are stale.
+// A mark's key has the id of the topic whose offsets it hides. Some servers have no topic ids, so the marks of a
+// deleted topic would hide the records of a new one with its name. There, a mark's value identifies one removed record,
+// as OFFSET@TIMESTAMP. If the topic has another record at that offset, or does not reach it, its marks are stale.
 
 import (
 	"context"

@@ -2,7 +2,7 @@ package kafka
 
 // Kafka cannot delete one record, so this file hides the records that an operator has replayed, discarded or stored.
 // The driver's parked and hold topics are compacted, and there a tombstone does it. For any other topic a mark does: a
-// record in the driver's marks topic that lists removed offsets (see scan_marks.go).
+// record in the driver's marks topic that lists removed offsets.
 
 import (
 	"cmp"

@@ -2,7 +2,7 @@ package kafka
 
 // When a service goes back from Holdfast to another client, copies may be left in its retry topic. The group's new
 // members do not read that topic, and Kafka lets nobody else commit for them. So an operator removes such copies as
-// from a dead-letter topic, with marks: records in the driver's marks topic that list removed offsets.
+// from a dead-letter topic, with marks.
 
 import (
 	"context"

@@ -1,8 +1,7 @@
 package kafka
 
-// A session is one consumer of a queue (TOPIC/GROUP). It runs many records of a partition at once, up to its prefetch,
-// and settles them in any order. So each commit has a ledger, which lists the unsettled records and counts their
-// deliveries. A failed record is settled by writing a copy to a retry, hold or parked topic.
+// A session runs many records of a partition at once, up to its prefetch, and settles them in any order. So each commit
+// has a ledger. A failed record is settled by writing a copy to a retry, hold or parked topic.
 //
 // A record's path through a session:
 //
@@ -10,14 +9,13 @@ package kafka
 //	forward   session_forward.go  a due copy moves to the owner of its source partition
 //	claim     session_claim.go    its ledger counts a delivery
 //	commit    session_commit.go   one commit at a time carries all claims and settlements
-//	          session_reserve.go  under steady traffic, a delivery is committed before its record arrives
+//	                              under steady traffic, a delivery is committed before its record arrives
 //	receive   this file           once no other record of its key is open
 //	settle    delivery.go         a copy first (copy.go), and then the next commit
 //
-// A copy is due when its delay is over. Its source partition is the one that the failed record came from, and the
-// member that has that partition should run it, so that no two records of a key run at once.
+// The member that has a copy's source partition should run it, so that no two records of a key run at once.
 //
-// session_join.go joins the group, and session_group.go adds and removes partitions.
+// session_group.go joins the group, and adds and removes partitions.
 //
 // The SQS, Pub/Sub and RocketMQ drivers share the session of internal/driver/lease, which gives records back in the
 // background. This one cannot. A record that is given back goes to a buffer and not to the broker, and that must happen

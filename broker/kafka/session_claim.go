@@ -1,12 +1,11 @@
 package kafka
 
 // Just before each commit, the session claims buffered records until its prefetch is full. A claim counts a delivery in
-// the ledger, the commit's list of unsettled records, so that a crash is counted too. The consumer receives the record
-// once that commit is confirmed.
+// the ledger, so that a crash is counted too. The consumer receives the record once that commit is confirmed.
 //
 // Records with one key run one after the other. So the session also keeps a few busy or slow keys from filling the
 // prefetch, which would leave handlers idle. The holder of a key is its delivery that is received and not yet settled;
-// s.keys has the holders. A copy is a failed record that waits in the driver's retry or hold topic until it is due.
+// s.keys has the holders.
 
 import (
 	"cmp"
@@ -14,7 +13,7 @@ import (
 	"time"
 )
 
-// The session's lock is held in this file, except on entry to HasMessageWaitingForKey.
+// The session's lock is held in this section, except on entry to HasMessageWaitingForKey.
 
 const (
 	// minShare is the lowest limit on what one partition may claim in its turn. It keeps a commit from touching every

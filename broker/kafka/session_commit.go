@@ -1,8 +1,8 @@
 package kafka
 
-// One goroutine makes all commits of a session, one at a time. A commit has a ledger for each changed partition: its
-// unsettled records, and how often each was delivered. So it does two jobs. It makes the settlements since the last
-// commit durable, and it counts a delivery for newly claimed records, which the consumer may receive only afterwards.
+// One goroutine makes all commits of a session, one at a time. A commit has a ledger for each changed partition. So it
+// does two jobs. It makes the settlements since the last commit durable, and it counts a delivery for newly claimed
+// records, which the consumer may receive only afterwards.
 //
 // The prefetch bounds the claimed records. A commit lingers, to carry more settlements, as long as the handlers have
 // work. Under steady traffic it also reserves offsets, by counting their deliveries before the records arrive

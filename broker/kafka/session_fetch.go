@@ -1,9 +1,7 @@
 package kafka
 
 // This file fetches records into a buffer for each partition, and bounds their memory by pausing partitions. A session
-// reads its source (the application's topics), and the driver's retry and hold topics, which have copies of failed
-// records. The prefetch is the most records that may be delivered and unsettled at once. The ledger is the list of
-// those in the group's commit.
+// reads its source, and the driver's retry and hold topics.
 //
 // Of a partition's offsets, p.read is the one after the last fetched record, and p.next is the end of the ledger: all
 // records below it are settled, or listed there.

@@ -1,12 +1,11 @@
 package kafka
 
-// A failed record waits as a copy in a retry or hold topic, which any member may happen to own. When the copy is due,
-// it should not run at the same time as another record of its key. So it is forwarded to the member that owns its home,
-// the partition of the source topic from which it came. session_routes.go finds that member, by asking the group's
-// coordinator.
+// Any member may happen to own the partition in which a copy waits. When the copy is due, it should not run at the same
+// time as another record of its key. So it is forwarded to the member that owns its home, the partition of the source
+// topic from which it came. The session finds that member by asking the group's coordinator.
 //
 // Forwarding publishes the copy again, and then settles the record that it was read from (the original) in the ledger.
-// That is the commit's list of unsettled records, with a count of each one's deliveries, by which crashes are detected.
+// The ledger's count of its deliveries is how crashes are detected.
 
 import (
 	"cmp"

@@ -1,8 +1,7 @@
 package kafka
 
-// This file has the callbacks through which the Kafka client tells a session of rebalances. With each new partition,
-// the session reads its ledger: the list of unsettled records in the metadata of the group's commit. Before a partition
-// goes, it commits that ledger once more.
+// This section has the callbacks through which the Kafka client tells a session of rebalances. With each new partition,
+// the session reads its ledger from the group's commit. Before a partition goes, it commits that ledger once more.
 
 import (
 	"cmp"

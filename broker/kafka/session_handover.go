@@ -1,8 +1,9 @@
 package kafka
 
 // A consumer that cannot work may leave its group, so that healthy members get its partitions. That only helps if there
-// are other members, and if they succeed. This file finds that out from the group's commits. A failed record is settled
-// too, but leaves a copy in one of the driver's topics. So the successes are the settled records minus the copies.
+// are other members, and if they succeed. This section finds that out from the group's commits. A failed record is
+// settled too, but leaves a copy in one of the driver's topics. So the successes are the settled records minus the
+// copies.
 
 import (
 	"context"

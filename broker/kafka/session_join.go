@@ -1,8 +1,8 @@
 package kafka
 
-// This file joins the consumer group. The members read the application's topics, and also the driver's retry and hold
-// topics, in which copies of failed records wait. On the driver's topics, each commit of a member has a ledger (the
-// list of unsettled records) in its metadata, even an empty one. So a commit without one is somebody else's.
+// This file has a session's life in its consumer group: joining, rebalances and leaving. The members read the
+// application's topics, and also the driver's retry and hold topics. On the driver's topics, each commit of a member
+// has a ledger in its metadata, even an empty one. So a commit without one is somebody else's.
 
 import (
 	"cmp"

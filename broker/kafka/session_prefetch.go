@@ -2,8 +2,8 @@ package kafka
 
 import "github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 
-// The prefetch is the most records that a session has delivered and unsettled at once. The consumer adapts it to the
-// speed of its handlers. A record reaches a handler only after a commit has counted its delivery.
+// The consumer adapts the prefetch to the speed of its handlers. A record reaches a handler only after a commit has
+// counted its delivery.
 
 var (
 	_ prefetch.Adaptive = (*session)(nil)

@@ -1,9 +1,9 @@
 package kafka
 
-// To count crashes, a session commits each delivery before its handler starts. The count is in a partition's ledger,
-// the list of unsettled records in the commit's metadata. So a new record would wait for a commit. While records keep
-// arriving and none waits, the session therefore reserves the offsets that come next: it spends its unused prefetch on
-// them, and commits their first delivery in advance. Their records then start at once, and many share one commit.
+// To count crashes, a session commits each delivery before its handler starts. The count is in a partition's ledger. So
+// a new record would wait for a commit. While records keep arriving and none waits, the session therefore reserves the
+// offsets that come next: it spends its unused prefetch on them, and commits their first delivery in advance. Their
+// records then start at once, and many share one commit.
 //
 // Only a first delivery is reserved, so crashes cannot add up against a record that has not arrived.
 
@@ -68,7 +68,7 @@ func (s *session) AllowReservations() {
 	s.reserver.allowed = true
 }
 
-// The session's lock is held in the rest of this file.
+// The session's lock is held in the rest of this section.
 
 // reserve decides what the commit that is being built reserves. It divides the unused prefetch among the partitions:
 // one offset for each that has traffic, and the rest in proportion to their traffic.

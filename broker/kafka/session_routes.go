@@ -1,8 +1,6 @@
 package kafka
 
-// A copy of a failed record waits in a retry or hold topic until it is due. It should then run at the member that owns
-// its home, the partition of the source topic from which it came, so that it does not run at the same time as another
-// record of its key. This file decides whether a due copy runs here, or to which retry partition it is forwarded.
+// This section decides whether a due copy runs here, or to which retry partition it is forwarded.
 
 import (
 	"time"
@@ -37,7 +35,7 @@ func newRoutes(members groupMembers, self, retry string) routes {
 	return r
 }
 
-// The session's lock is held in the rest of this file.
+// The session's lock is held in the rest of this section.
 
 // retryLayout says what the partitions of a retry topic are for: replays, one for each retry delay (rung), and the rest
 // for forwarded copies, which are due.

@@ -1,8 +1,7 @@
 package kafka
 
-// A queue is a consumer group on a topic (TOPIC/GROUP), or on a list or a pattern of topics. This file looks up its
-// topics and the group's offsets. The queue */GROUP, whose topic is groupTopics, means whichever list or pattern the
-// group has read.
+// This file looks up a queue's topics and the group's offsets. The queue */GROUP, whose topic is groupTopics, means
+// whichever list or pattern the group has read.
 
 import (
 	"context"

@@ -1,9 +1,8 @@
 package kafka
 
-// This part of a survey (the status report for holdfast doctor) finds stuck partitions. A partition's head is the first
-// record that its group has not settled. A head that is old although the group has members is late. The survey watches
-// late heads for a few seconds, and reports those that the group does not commit past as stuck, or as only standing if
-// they are younger than stallAge.
+// This part of a survey finds stuck partitions. A partition's head is the first record that its group has not settled.
+// A head that is old although the group has members is late. The survey watches late heads for a few seconds, and
+// reports those that the group does not commit past as stuck, or as only standing if they are younger than stallAge.
 
 import (
 	"cmp"

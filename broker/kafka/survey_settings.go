@@ -1,8 +1,8 @@
 package kafka
 
-// This part of a survey (the status report for holdfast doctor) finds the topic settings that can lose records. It
-// covers a group's source topics, its dead-letter topics, and the driver's own retry, hold and parked topics, which
-// keep copies of failed records. s.known lists what could not be found out, and reports whether there was no error.
+// This part of a survey finds the topic settings that can lose records. It covers a group's source topics, its
+// dead-letter topics, and the driver's own retry, hold and parked topics, which keep copies of failed records. s.known
+// lists what could not be found out, and reports whether there was no error.
 
 import (
 	"context"

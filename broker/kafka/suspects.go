@@ -1,7 +1,7 @@
 package kafka
 
 // A group that uses another client can be blocked by one record on which it always fails. holdfast park lets a person
-// move that record to a parked topic, and commit past it. This file finds the suspects for that: it watches the head of
+// move that record to a parked topic, and commit past it. To find the suspects for that, the driver watches the head of
 // each partition, its first uncommitted record, to see whether the group gets past it.
 
 import (

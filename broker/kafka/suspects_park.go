@@ -1,8 +1,7 @@
 package kafka
 
-// A group that uses another client can be blocked by a record on which it always fails. This file parks such records
-// for holdfast park: it copies them to the queue's parked topic, where they wait for a person, and then commits past
-// them for the stopped group.
+// This section parks the chosen records: it copies them to the queue's parked topic, and then commits past them for the
+// stopped group.
 
 import (
 	"cmp"

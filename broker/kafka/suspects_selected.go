@@ -1,8 +1,7 @@
 package kafka
 
-// This file finds the records that a person has selected for holdfast park, which moves them out of the way of another
-// client's group. Parking a record commits past it. So the uncommitted records before it in its partition are
-// displaced: they must be parked too, or they would be skipped.
+// This section finds the records that a person has selected. Parking a record commits past it. So the uncommitted
+// records before it in its partition are displaced: they must be parked too, or they would be skipped.
 
 import (
 	"cmp"

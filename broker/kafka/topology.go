@@ -1,8 +1,8 @@
 package kafka
 
-// This file describes and creates the driver's own topics. Each queue (a group on its source topics) has a retry, a
-// hold and a parked topic for copies of failed records, which should be as safe there as in the source. All queues
-// share the marks topic, which notes removed dead letters, and the receipt topics, which report on replays.
+// This file describes and creates the driver's own topics. Each queue has a retry, a hold and a parked topic for copies
+// of failed records, which should be as safe there as in the source. All queues share the marks topic, which notes
+// removed dead letters, and the receipt topics, which report on replays.
 
 import (
 	"cmp"

@@ -1,12 +1,7 @@
 package kafka
 
-// Before a consumer starts, this file creates and checks the topics of its queue. The sources are the application's
-// topics. Copies of failed records go to the driver's own: the retry topic, the hold topic (to wait while a dependency
-// is down) and the parked topic (to wait for a person). The consumer reads all but the last.
-//
-// A queue is a consumer group on a topic, TOPIC/GROUP, and a member is one consumer of that group. A group that reads a
-// list or a pattern of topics is one queue too, */GROUP, whose topic is groupTopics. The driver's topics are named
-// after the queue.
+// Before a consumer starts, this file creates and checks the topics of its queue. The consumer reads the sources, and
+// the retry and hold topics.
 
 import (
 	"cmp"

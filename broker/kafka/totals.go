@@ -1,8 +1,8 @@
 package kafka
 
-// This file counts a group's progress for the monitoring in holdfast serve. It reads the ledger in each commit, which
-// lists the records that are not settled yet. A record that is retried or held is settled by writing a copy to the
-// driver's retry or hold topic, which the group reads too.
+// This file counts a group's progress for the monitoring in holdfast serve. It reads the ledger in each commit. A
+// record that is retried or held is settled by writing a copy to the driver's retry or hold topic, which the group
+// reads too.
 
 import (
 	"context"

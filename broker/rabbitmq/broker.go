@@ -1,8 +1,6 @@
 package rabbitmq
 
-// This file opens and closes the driver and its sessions. A session consumes one queue, the source. When a message
-// fails, the session publishes a copy: to a delay queue for a retry, to the hold queue for a long wait, or to the
-// parked queue for a person. Those queues, with their exchanges and bindings, are the source's layout.
+// This file opens and closes the driver and its sessions.
 //
 // Sessions share a pair of connections, one to consume and one to publish. A queue that has made the broker close a
 // connection is moved to a spare pair for a while, so that it does not disturb the others.

@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
+// This file has one AMQP connection: why it ends, the requests and checks on it, and what its server's version can do.
+
 // conn is one AMQP connection. It adds to the client's connection why it has ended, and whether the broker blocks it,
 // as RabbitMQ does with publishers during a memory or disk alarm.
 type conn struct {

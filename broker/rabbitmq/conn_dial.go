@@ -19,6 +19,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
+// This file connects when a connection is needed: it tries the hosts, logs in, and renews a token.
+
 // minHeartbeatSlack is the least time that we allow for a late heartbeat, however short the heartbeat timeout is.
 const minHeartbeatSlack = 4 * time.Second
 

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// The two jobs of this file need a consumer that takes no message, called an idle consumer: proving that a quorum queue
-// still has its majority, and keeping a queue with x-expires from expiring while its real consumer is paused.
+// Two jobs need a consumer that takes no message, called an idle consumer: proving that a quorum queue still has its
+// majority, and keeping a queue with x-expires from expiring while its real consumer is paused.
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 package rabbitmq
 
-// A plain basic.cancel can reorder a queue, or cost messages one of their limited deliveries. This file cancels
+// A plain basic.cancel can reorder a queue, or cost messages one of their limited deliveries. This section cancels
 // consumers without those effects, where it can.
 
 import (

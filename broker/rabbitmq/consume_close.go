@@ -1,7 +1,7 @@
 package rabbitmq
 
-// A session consumes one queue. Closing it has two parts: Close lets the work in progress finish, and teardown, which
-// follows every end of a session, gives the remaining messages back to the broker.
+// Closing a session has two parts: Close lets the work in progress finish, and teardown, which follows every end of a
+// session, gives the remaining messages back to the broker.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package rabbitmq
 
 // A message that crashes its consumer comes back unacknowledged, again and again. Holdfast counts those deliveries as
-// crashes, so that it can take the message out of the queue. A copy that Holdfast publishes carries the count so far in
-// its failure headers, and the broker's own counter adds the crashes since then.
+// crashes, so that it can take the message out of the queue. A copy carries the count so far in its failure headers,
+// and the broker's own counter adds the crashes since then.
 
 import "math"
 

@@ -1,7 +1,7 @@
 package rabbitmq
 
 // Before RabbitMQ 4.3, a graceful stop raises a message's delivery count just as a crash does. A consumer with a strict
-// order tells the two apart by a small record, which this file keeps on the broker. Its content is the consumer's
+// order tells the two apart by a small record, which this section keeps on the broker. Its content is the consumer's
 // business.
 
 import (

@@ -1,7 +1,6 @@
 package rabbitmq
 
-// This file is a session's view of one delivery. To settle it is to decide its outcome: to acknowledge it, give it
-// back, or replace it by a copy in another queue. Each delivery that ends unsettled counts as a crash of that message.
+// This file is a session's view of one delivery. Each delivery that ends unsettled counts as a crash of that message.
 
 import (
 	"sync/atomic"

@@ -1,13 +1,11 @@
 package rabbitmq
 
-// A message that meets an outage, or has used up its retries, can be held: a copy waits in the queue <source>.hold, and
-// then returns to the source, the queue that the service consumes. Its failure headers (a [broker.Capture]) say when
-// the wait began. RabbitMQ shows a message only by delivering it, so each consumer reads through the hold queue at
-// intervals. Such a pass is a sweep. It returns the messages that are due, and renews the others by putting a copy at
-// the end. It avoids just giving them back, because before RabbitMQ 4.3 that counts as a delivery, and a delivery limit
-// deletes messages.
+// The failure headers of a held message say when its wait began. RabbitMQ shows a message only by delivering it, so
+// each consumer reads through the hold queue at intervals. Such a pass is a sweep. It returns the messages that are
+// due, and renews the others by putting a copy at the end. It avoids just giving them back, because before RabbitMQ 4.3
+// that counts as a delivery, and a delivery limit deletes messages.
 //
-// From 4.3 on there is a fallback for a queue in which renewing does not work: a scan (consume_hold_scan.go) takes the
+// From 4.3 on there is a fallback for a queue in which renewing does not work: a scan (see hold_sweep.go) takes the
 // whole queue, returns what is due, and gives the rest back.
 //
 // A "foreign" message is one that another client has put into the hold queue. It is given back, and not copied.

@@ -1,7 +1,6 @@
 package rabbitmq
 
-// A held message waits in a queue until a certain time. One host writes when the wait began and another may read it, so
-// both go by the broker's clock.
+// One host writes when a held message's wait began and another may read it, so both go by the broker's clock.
 
 import (
 	"context"

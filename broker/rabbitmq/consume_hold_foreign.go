@@ -1,8 +1,7 @@
 package rabbitmq
 
-// Holdfast keeps failed messages for a while in <source>.hold, and a consumer reads through that queue at intervals (a
-// sweep) to return those that are due. But a queue of that name may be another application's, or contain its messages.
-// Those foreign messages must stay, and before RabbitMQ 4.3 each read of them counts towards a delivery limit.
+// A queue with the name <source>.hold may be another application's, or contain its messages. Those foreign messages
+// must stay, and before RabbitMQ 4.3 each read of them counts towards a delivery limit.
 
 import (
 	"sync"

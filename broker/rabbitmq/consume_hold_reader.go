@@ -20,9 +20,8 @@ const (
 	batchArrivalWait = time.Second
 )
 
-// batchReader takes batches of messages from the hold queue, the quorum queue in which failed messages wait. It never
-// takes a message that its caller does not get. A [queueReader] reads ahead and gives the rest back, which can count as
-// a delivery.
+// batchReader takes batches of messages from the hold queue, which is a quorum queue. It never takes a message that its
+// caller does not get. A [queueReader] reads ahead and gives the rest back, which can count as a delivery.
 type batchReader struct {
 	conn  *conn
 	ch    *amqp.Channel

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// Failed messages wait in the hold queue until they are due. Usually a [holdSweep] finds those, and replaces each of
-// the others by a copy at the end of the queue. This file is the fallback for when such copies do not work.
+// Usually a [holdSweep] finds the messages that are due, and replaces each of the others by a copy at the end of the
+// queue. This section is the fallback for when such copies do not work.
 
 import (
 	"context"

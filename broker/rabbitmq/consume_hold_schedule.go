@@ -1,8 +1,7 @@
 package rabbitmq
 
-// Failed messages wait in the hold queue for a fixed time, the hold. A sweep reads through that queue. It returns the
-// messages that are due, and puts a copy of each other one at the end. That is costly for a long queue, so this file
-// trades the time between sweeps against how late a message may return.
+// A sweep is costly for a long queue, so this section trades the time between sweeps against how late a message may
+// return.
 //
 // A poll asks for the queue's depth, and starts a sweep if there are messages. A sweep that finds nothing to do ends
 // after its first message.

@@ -1,11 +1,9 @@
 package rabbitmq
 
-// Failed messages wait in the hold queue until they are due, and then return to their source, the queue that the
-// service consumes. To renew a message that is not due is to replace it by a copy at the end of the hold queue. Foreign
-// messages are those that another client has put there.
+// This file is one sweep of the hold queue. hold.go says what a sweep does, and when.
 //
 // Each copy says when it was enqueued. A message that was enqueued recently needs no sweep yet, and nor do those behind
-// it, so a sweep usually ends there (consume_hold_schedule.go).
+// it, so a sweep usually ends there (see [holdSchedule]).
 
 import (
 	"cmp"

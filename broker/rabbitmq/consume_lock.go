@@ -1,8 +1,8 @@
 package rabbitmq
 
-// A strict order needs a queue to have one consumer at a time. If the queue lacks x-single-active-consumer, the
-// sessions (consumers) of all replicas take turns by a lock on the broker. A holder whose node dies leaves its lock
-// behind. So locks are numbered from 0, and with n dead holders the current lock is number n: see [deadHolders].
+// If the queue lacks x-single-active-consumer, the sessions (consumers) of all replicas take turns by a lock on the
+// broker. A holder whose node dies leaves its lock behind. So locks are numbered from 0, and with n dead holders the
+// current lock is number n: see [deadHolders].
 
 import (
 	"context"

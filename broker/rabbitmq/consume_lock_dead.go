@@ -1,8 +1,7 @@
 package rabbitmq
 
-// If a queue lacks x-single-active-consumer, consumers that need a strict order take turns by a lock, which is an
-// exclusive queue ([consumerLock]). This file finds out whether the node of a lock's holder has died, so that another
-// consumer can take over.
+// A [consumerLock] is an exclusive queue. This section finds out whether the node of a lock's holder has died, so that
+// another consumer can take over.
 
 import (
 	"context"

@@ -1,11 +1,10 @@
 package rabbitmq
 
-// A failure store keeps failed messages in a database, and replays them from there. A consumer tells it how each
-// replayed message has fared by a receipt (a [broker.News] as JSON). Each store has a queue for its receipts. It picks
-// a short name, the box, from which that queue's name and routing key are derived. Receipts are best effort, and may be
-// dropped.
+// A consumer tells the failure store how each replayed message has fared by a receipt (a [broker.News] as JSON). Each
+// store has a queue for its receipts. It picks a short name, the box, from which that queue's name and routing key are
+// derived. Receipts are best effort, and may be dropped.
 //
-// A namespace is the prefix of Holdfast's queues and exchanges. Consumers send receipts to the exchange of their own.
+// Consumers send receipts to the exchange of their own namespace.
 
 import (
 	"context"

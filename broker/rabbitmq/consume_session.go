@@ -1,7 +1,7 @@
 package rabbitmq
 
-// This file creates a session and watches for its end. The files consume_subscribe.go, consume_receive.go,
-// consume_settle.go and consume_close.go follow a message through it.
+// This file creates a session, watches for its end, and closes it. session_subscribe.go, delivery.go, settle.go and
+// acker.go follow a message through it.
 
 import (
 	"context"

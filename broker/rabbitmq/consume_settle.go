@@ -1,9 +1,8 @@
 package rabbitmq
 
 // This file carries out the consumer's decision on a delivery (its [broker.Fate]). A message that has failed is copied
-// with failure headers (a [broker.Capture]): to a delay queue for a retry, to the hold queue for a long wait, to the
-// parked queue for a person, or to the end of its own queue, the source. The original is acknowledged only after the
-// copy is confirmed, so a fault can duplicate a message but not lose it.
+// with failure headers: to a delay queue, the hold queue or the parked queue, or to the end of its source. The original
+// is acknowledged only after the copy is confirmed, so a fault can duplicate a message but not lose it.
 
 import (
 	"context"

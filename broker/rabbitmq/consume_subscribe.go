@@ -1,7 +1,7 @@
 package rabbitmq
 
-// This file starts and pauses the AMQP consumer of a session. A session can run several, one after the other, on its
-// channel: changing the prefetch needs a new one.
+// This file starts, pauses and cancels the AMQP consumer of a session, and receives its deliveries. A session can run
+// several, one after the other, on its channel: changing the prefetch needs a new one.
 
 import (
 	"cmp"

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// When a message fails, Holdfast publishes a copy of it with failure headers, which record its attempts, error and
-// origin (a [broker.Capture]). This file names the driver's further headers, and decides which headers a copy keeps.
+// This file names the headers that the driver adds to the failure headers. It decides which headers a copy keeps, and
+// makes them fit to publish.
 
 import (
 	"strconv"
@@ -25,9 +25,9 @@ const (
 	// headerCut lists the headers whose values were cut to make a message fit.
 	headerCut = broker.HeaderPrefix + "cut"
 
-	// headerArrival is on a message that the failure store, a database of failed messages, has put back into its queue.
-	// It keeps what no client may publish: the broker's dead-letter headers, and the exchange by which the message
-	// first came. All other copies lose it, so a producer cannot smuggle one through Holdfast's exchanges.
+	// headerArrival is on a message that the failure store has put back into its queue. It keeps what no client may
+	// publish: the broker's dead-letter headers, and the exchange by which the message first came. All other copies
+	// lose it, so a producer cannot smuggle one through Holdfast's exchanges.
 	headerArrival = broker.HeaderPrefix + "arrival"
 
 	// RabbitMQ's own headers, and the fields of an x-death entry. A name that ends in "-" is a prefix.

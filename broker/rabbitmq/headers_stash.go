@@ -1,8 +1,7 @@
 package rabbitmq
 
-// Holdfast publishes a copy of each message that has failed. Some headers and properties make RabbitMQ close the
-// channel or the connection when they are published again. The copy then carries them inside one header, where the
-// broker ignores them.
+// Some headers and properties make RabbitMQ close the channel or the connection when they are published again. A copy
+// then carries them inside one header, where the broker ignores them.
 
 import (
 	"maps"

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// The failure store keeps failed messages in a database. This file converts a delivery for it, and a stored message
-// back into a copy that can be published. What only AMQP has goes into the map [broker.Stored].Native.
+// This section converts a delivery for the failure store, and a stored message back into a copy that can be published.
+// What only AMQP has goes into the map [broker.Stored].Native.
 
 import (
 	"maps"
@@ -20,7 +20,7 @@ const (
 	nativeUserID     = "user-id"
 
 	// The route by which the message came to the queue that the store empties. It is left out if the message has
-	// trusted failure headers (a [broker.Capture]), which name its origin.
+	// trusted failure headers, which name its origin.
 	nativeExchange = "exchange"
 	nativeKey      = "key"
 )

@@ -15,11 +15,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
-// Holdfast parks a failed message by publishing a copy to a queue where it waits for a person. But a body can be
-// larger than the broker takes now: somebody lowered max_message_size, or upgraded from RabbitMQ 3, whose default is
-// higher. Such a message cannot just stay unacknowledged: the broker would deliver it again after each consumer timeout,
-// and drop it at the queue's delivery limit. So it is parked in parts. Each part is a message with all the headers, a
-// piece of the body, and [broker.HeaderPart]. A scan, which reads through a queue for an operator, joins the parts again.
+// The body of a message that is to be parked can be larger than the broker takes now: somebody lowered
+// max_message_size, or upgraded from RabbitMQ 3, whose default is higher. Such a message cannot just stay
+// unacknowledged: the broker would deliver it again after each consumer timeout, and drop it at the queue's delivery
+// limit. So it is parked in parts. Each part is a message with all the headers, a piece of the body, and
+// [broker.HeaderPart]. A scan joins the parts again.
 
 const (
 	// maxParts keeps an absurdly low limit from filling the parked queue.

@@ -1,13 +1,13 @@
 package rabbitmq
 
 // A replay sends a failed message back to its origin: the exchange, key and queue where it failed. So this file works
-// out where a stored message came from. It lies in a dead-letter queue, or in one of Holdfast's: SOURCE's parked queue,
-// where it waits for a person, or its hold queue, where it waits for a later attempt.
+// out where a stored message came from. It lies in a dead-letter queue, or in one of Holdfast's: SOURCE's parked queue
+// or its hold queue.
 //
-// There are two records of the origin: Holdfast's failure headers (a [broker.Capture]), and x-death, to which RabbitMQ
-// adds an entry, a "death", when it dead-letters a message. A producer can forge the first, and on RabbitMQ 3 also the
-// second (server.trustsClientXDeath). n.Leads(exchange, queue) reports whether exchange is one through which Holdfast
-// sends to queue. Those should be closed to other publishers.
+// There are two records of the origin: Holdfast's failure headers, and x-death, to which RabbitMQ adds an entry, a
+// "death", when it dead-letters a message. A producer can forge the first, and on RabbitMQ 3 also the second
+// (server.trustsClientXDeath). n.Leads(exchange, queue) reports whether exchange is one through which Holdfast sends to
+// queue. Those should be closed to other publishers.
 
 import (
 	"slices"

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// Parked messages wait for a person, in <queue>.parked or in one shared <namespace>.parked. A namespace is the prefix
-// of Holdfast's exchanges and shared queues, and consumers may have used another one than this Broker.
+// Parked messages lie in <queue>.parked or in one shared <namespace>.parked. Consumers may have used another namespace
+// than this Broker.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// A publisher (see publish_pipeline.go) sends many messages before the broker has confirmed the first. This file gives
-// each of them its result: from the broker's confirm or return, or after the channel was lost with messages in flight.
+// This section gives each message in flight its result: from the broker's confirm or return, or after the channel was
+// lost with messages in flight.
 
 import (
 	"errors"

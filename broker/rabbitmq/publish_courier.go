@@ -1,7 +1,7 @@
 package rabbitmq
 
-// The failure store keeps failed messages in a database. When it replays them, or puts them back into their queue, it
-// publishes through a courier. So do some scans and edits.
+// When the failure store replays messages, or puts them back into their queue, it publishes through a courier. So do
+// some scans and edits.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package rabbitmq
 
 // A message's headers must fit into one AMQP frame, which by default has 131,072 bytes. Holdfast's copy of a failed
-// message adds failure headers (a [broker.Capture]) to the original's, so this file makes them fit. It shortens the
-// error texts first. If the copy must not fail, as when it is parked for a person, it also cuts the original's headers.
+// message adds failure headers to the original's, so this section makes them fit. It shortens the error texts first. If
+// the copy must not fail, as when it is parked, it also cuts the original's headers.
 //
 // Sizes are those on the wire: wire.TableSize for all headers, wire.EntrySize for a name with its value, and
 // wire.FieldSize for a value alone.

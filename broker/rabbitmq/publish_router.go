@@ -1,7 +1,7 @@
 package rabbitmq
 
-// A replay sends a copy of a failed message back to a queue or an exchange. A fresh copy starts again as a new message.
-// Any other keeps its failure headers (a [broker.Capture]), and so its count of attempts.
+// This file routes the copies of a replay to a queue or an exchange. A fresh copy starts again as a new message. Any
+// other keeps its failure headers, and so its count of attempts.
 //
 // Per-service permissions usually forbid the default exchange, so a copy for a queue goes through an exchange that
 // Holdfast declares; that is its route. A fresh copy takes the queue's replay exchange, unless its target asks for the

@@ -3,12 +3,10 @@ package rabbitmq
 // RabbitMQ 4 stores AMQP 1.0 messages as they are, and converts them on delivery to an AMQP 0.9.1 client. If that
 // fails, it closes the client's connection, and the next client's, until the message reaches its delivery limit and is
 // gone. After such a close, the driver reads the head of the queue over AMQP 1.0 (a scan). It replaces each bad message
-// with a readable copy that says what was wrong. The copy arrives in the usual way, and a consumer parks it: it moves
-// it to a queue where it waits for a person.
+// with a readable copy that says what was wrong. The copy arrives in the usual way, and a consumer parks it.
 //
-// A source is the queue that a service consumes. In this file, target names the source, and queue is where the bad
-// message is: the source, or its hold queue, where failed messages wait for a retry. If an operator's read of a queue
-// starts the repair (see recoverScan), queue can be any queue, and target is empty.
+// In this file, target names the source, and queue is where the bad message is: the source, or its hold queue. If an
+// operator's read of a queue starts the repair (see recoverScan), queue can be any queue, and target is empty.
 
 import (
 	"cmp"

@@ -1,8 +1,7 @@
 package rabbitmq
 
-// RabbitMQ 4 closes the connection of an AMQP 0.9.1 consumer when it cannot convert a message that came over AMQP 1.0.
-// Usually a read over AMQP 1.0 shows what is wrong with that message (see repair.go). But there the broker overwrites
-// some annotations with its own, which can hide the fault. This file finds such a message by trial.
+// Usually a read over AMQP 1.0 shows what is wrong with a message. But there the broker overwrites some annotations
+// with its own, which can hide the fault. This section finds such a message by trial.
 
 import (
 	"context"

@@ -1,12 +1,8 @@
 package rabbitmq
 
-// The repair in repair.go reads a queue over AMQP 1.0, to find messages that RabbitMQ cannot convert to AMQP 0.9.1.
-// That read can itself end at a message that RabbitMQ cannot convert to 1.0, a blocker. This file gets past a blocker,
-// and removes one that neither protocol can deliver. Asked for such a message, the broker closes the connection with
-// [errBrokerInternal].
-//
-// To park a message is to move it to a queue where it waits for a person. Throughout, target names the queue that the
-// service consumes, if that is known, and queue is the one under repair, which may be another.
+// The repair's read over AMQP 1.0 can itself end at a message that RabbitMQ cannot convert to 1.0, a blocker. This
+// section gets past a blocker, and removes one that neither protocol can deliver. Asked for such a message, the broker
+// closes the connection with [errBrokerInternal].
 
 import (
 	"context"

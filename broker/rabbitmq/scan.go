@@ -1,9 +1,9 @@
 package rabbitmq
 
-// A scan reads through a queue, usually one with failed messages, and asks the caller's pick function about each: keep
-// it, copy it elsewhere and remove it, or drop it. Browsing, replays and discards are all scans. AMQP has no way to
-// read without taking, so kept messages stay unacknowledged until the scan ends, and are then requeued. This file has
-// the entry points, and restarts a scan that was interrupted. scan_run.go has a single pass.
+// A scan asks the caller's pick function about each message of a queue: keep it, copy it elsewhere and remove it, or
+// drop it. Browsing, replays and discards are all scans. AMQP has no way to read without taking, so kept messages stay
+// unacknowledged until the scan ends, and are then requeued. This file has the entry points, and restarts a scan that
+// was interrupted. scan_run.go has a single pass.
 //
 // A quorum queue may count a scan as a delivery of each kept message, and drops a message at its delivery limit.
 // Package readcost judges that harm. A command of the CLI may make several scans, which share a [readcost.Session].

@@ -1,9 +1,9 @@
 package rabbitmq
 
 // AMQP 0.9.1 does not show the subject and some other properties of a message that was sent over AMQP 1.0, so a copy
-// would lose them. Scans (for commands) and drains (into a database) read queues over AMQP 0.9.1. When one meets a dead
-// letter that may have such properties, it reads the queue over AMQP 1.0 first. It puts the properties into a header,
-// from which RabbitMQ restores them for the consumer of a copy.
+// would lose them. Scans and drains read queues over AMQP 0.9.1. When one meets a dead letter that may have such
+// properties, it reads the queue over AMQP 1.0 first. It puts the properties into a header, from which RabbitMQ
+// restores them for the consumer of a copy.
 //
 // That read takes the messages and gives them back. So a scan or drain must first give back its own, and then starts
 // again.

@@ -1,7 +1,8 @@
 package rabbitmq
 
-// AMQP cannot read a message without delivering it, and a quorum queue drops a message after too many deliveries. So
-// browsing a queue (a scan) can do harm. This file collects the facts from which package readcost decides how much.
+// AMQP cannot read a message without delivering it, and a quorum queue drops a message after too many deliveries. So a
+// scan can do harm. This file collects the facts from which package readcost decides how much, keeps a scan from losing
+// messages at that limit, and puts back those that it has lost all the same.
 
 import (
 	"context"

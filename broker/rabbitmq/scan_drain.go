@@ -1,8 +1,7 @@
 package rabbitmq
 
-// The failure store keeps failed messages in a database. A drain moves them there from a queue: it consumes in batches,
-// and acknowledges each batch once it is stored. RabbitMQ has no prefetch in bytes, so most of this file adapts the
-// prefetch to the size of the messages.
+// A drain consumes in batches, and acknowledges each batch once it is stored. RabbitMQ has no prefetch in bytes, so
+// most of this file adapts the prefetch to the size of the messages.
 
 import (
 	"context"

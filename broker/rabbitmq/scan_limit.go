@@ -1,9 +1,7 @@
 package rabbitmq
 
-// A scan reads through a queue, and gives back the messages that it keeps. Before RabbitMQ 4.3 that raises their
-// delivery count, and a quorum queue drops a message at its limit. The scan sees the count only once it has the
-// message. So instead of giving back a message that has no reads left, it replaces it by a copy at the end of the
-// queue, whose count starts again.
+// A scan sees the delivery count only once it has the message. So instead of giving back a message that has no reads
+// left, it replaces it by a copy at the end of the queue, whose count starts again.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package rabbitmq
 
-// A scan reads through a queue, and one command often makes two: a preview, and then the replay or discard. On some
-// queues each scan counts as a delivery of every message. So the first may leave its messages unacknowledged, as an
-// open read, in the [readcost.Session] that spans the command.
+// One command often makes two scans: a preview, and then the replay or discard. On some queues each scan counts as a
+// delivery of every message. So the first may leave its messages unacknowledged, as an open read, in the
+// [readcost.Session] that spans the command.
 
 import (
 	"context"

@@ -1,8 +1,6 @@
 package rabbitmq
 
-// A scan reads through a queue, and either removes each message or keeps it. A kept message stays unacknowledged until
-// the scan ends, and is then requeued. The queueReader is the scan's AMQP side: it takes the messages, and gives the
-// kept ones back in their old order.
+// The queueReader is a scan's AMQP side: it takes the messages, and gives the kept ones back in their old order.
 
 import (
 	"cmp"

@@ -1,8 +1,7 @@
 package rabbitmq
 
-// A scan reads through a queue, and gives back the messages that it keeps. Before RabbitMQ 4.3 that counts as a
-// delivery, and a policy may set a delivery limit that the scan cannot see. So it counts the queue again afterwards. If
-// messages are missing (a shortfall), it publishes the copies that it has kept.
+// A policy may set a delivery limit that a scan cannot see. So it counts the queue again afterwards. If messages are
+// missing (a shortfall), it publishes the copies that it has kept.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package rabbitmq
 
-// A scan reads through a queue, and leaves the messages that it keeps unacknowledged. This file gives them back at its
-// end, in their old order and, where the broker allows it, without raising their delivery counts.
+// This section gives the kept messages back at the end of a scan, in their old order and, where the broker allows it,
+// without raising their delivery counts.
 
 import (
 	"cmp"

@@ -2,7 +2,7 @@ package rabbitmq
 
 // To replay a dead letter, Holdfast must know the queue in which it failed. Some dead letters record only an exchange
 // and a key, and AMQP does not show bindings. So a caller with the management API can supply lookups. Their answers are
-// recorded in [broker.Stored].Native when a queue is read, by a command (a scan) or into a database (a drain).
+// recorded in [broker.Stored].Native when a queue is read, by a scan or a drain.
 
 import (
 	"context"

@@ -1,9 +1,8 @@
 package rabbitmq
 
-// A scan reads through a queue, and gives back the messages that are to stay in it. It may need their content
-// afterwards: to show them again to the command's next scan, to replace one that is near the queue's delivery limit by
-// a copy, or to put back those that an unknown limit has dropped. This file keeps that content, and the delivery
-// counts.
+// A scan may need the content of the messages that it has given back: to show them again to the command's next scan, to
+// replace one that is near the queue's delivery limit by a copy, or to put back those that an unknown limit has
+// dropped. This section keeps that content, and the delivery counts.
 //
 // A quorum queue drops a message whose delivery count passes its limit. Before RabbitMQ 4.3, giving a message back
 // raises that count. A limit is unknown if a policy may set it, and the policies could not be looked up.

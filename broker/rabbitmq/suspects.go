@@ -1,9 +1,9 @@
 package rabbitmq
 
 // A service without Holdfast can loop on one bad message for ever: it requeues the message, or rejects it into a delay
-// queue that sends it back. The command holdfast park finds such messages, the suspects, and moves them to a queue
-// where they wait for a person. A person may also select messages by id or filter. This file searches the service's own
-// queue, the source. A doubt is a sentence that tells the person why the result may be incomplete.
+// queue that sends it back. The command holdfast park finds such messages, the suspects, and parks them. A person may
+// also select messages by id or filter. This file searches the source and its delay queues, and parks what the person
+// has chosen. A doubt is a sentence that tells the person why the result may be incomplete.
 //
 // AMQP cannot show a message without taking it, nor one that a consumer has. So the source is read only while its
 // consumers are stopped. Until then, the evidence comes from the statistics of the management API.

@@ -1,8 +1,7 @@
 package rabbitmq
 
-// A service without Holdfast may retry through a delay queue: its own queue, the source, dead-letters a rejected
-// message there, and a TTL sends it back. RabbitMQ never ends that loop. This file finds the looping messages, the
-// suspects, so that holdfast park can take them out.
+// A service without Holdfast may retry through a delay queue: its source dead-letters a rejected message there, and a
+// TTL sends it back. RabbitMQ never ends that loop. This section finds the looping messages.
 
 import (
 	"context"

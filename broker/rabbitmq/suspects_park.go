@@ -1,8 +1,6 @@
 package rabbitmq
 
-// The command holdfast park takes out messages on which a service loops, the suspects. They lie in the service's queue,
-// the source, or in one of its delay queues. This file reads those queues, and moves the chosen messages to the parked
-// queue, where they wait for a person.
+// This section reads the source and its delay queues, and moves the chosen messages to the parked queue.
 
 import (
 	"context"

@@ -1,10 +1,8 @@
 package rabbitmq
 
-// For each queue that a service consumes, the source, Holdfast declares a layout: delay queues for retries, a hold
-// queue for long waits, a parked queue for messages that need a person, and the exchanges between them. Package
-// topology names those. This file declares them, and turns the broker's refusals into errors that say what to do.
+// Package topology names the queues and exchanges of a source's layout. This file declares them, and turns the broker's
+// refusals into errors that say what to do.
 //
-// A failed message reaches these queues as a copy, which Holdfast publishes before it acknowledges the original.
 // Package topology calls a delay queue a rung.
 
 import (

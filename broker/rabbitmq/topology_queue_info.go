@@ -2,7 +2,7 @@ package rabbitmq
 
 // The driver needs a queue's type and arguments, but AMQP has no request for them. So it probes: it makes a declaration
 // that is bound to be refused, and reads the queue's real settings from the broker's error text. Policies never show
-// that way. A source is a queue that a service consumes, and a scan reads through a queue for an operator.
+// that way.
 
 import (
 	"cmp"

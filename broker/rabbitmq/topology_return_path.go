@@ -1,8 +1,8 @@
 package rabbitmq
 
-// The copy of a failed message waits in a delay queue or the hold queue, and then returns to its source, the queue that
-// the service consumes. By default it comes through a direct exchange, with the source's name as its routing key. With
-// keep_routing_key it has its original key, and needs fanout exchanges of its own, the keyed path.
+// The copy of a failed message waits in a delay queue or the hold queue, and then returns to its source. By default it
+// comes through a direct exchange, with the source's name as its routing key. With keep_routing_key it has its original
+// key, and needs fanout exchanges of its own, the keyed path.
 
 import (
 	"errors"

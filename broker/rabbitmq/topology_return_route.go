@@ -1,11 +1,11 @@
 package rabbitmq
 
-// A retry waits in a delay queue, from which the broker dead-letters it back to its source, the queue that the session
-// consumes. If somebody deletes an exchange or a binding on that route, no publish fails: the retries end in the
-// unrouted queue (names.Strays), or get stuck or lost. This file notices that, and declares the route again.
+// A retry waits in a delay queue, from which the broker dead-letters it back to its source. If somebody deletes an
+// exchange or a binding on that route, no publish fails: the retries end in the unrouted queue (names.Strays), or get
+// stuck or lost. This file notices that, and declares the route again.
 //
 // The route is a return exchange (returnPath.exchange), the source's binding to it, and its alternate exchange. That
-// one leads to the unrouted queue, and has the same name. A copy is what Holdfast publishes for a retry.
+// one leads to the unrouted queue, and has the same name.
 
 import (
 	"context"
@@ -26,7 +26,7 @@ type returnRoute struct {
 }
 
 // stop waits for the work in the background, which ends with the session: a repair, or the wait for a missing
-// permission in consume_read_only.go. It keeps the lock, so that no more can start.
+// permission in [returnRoute.awaitPermission]. It keeps the lock, so that no more can start.
 func (r *returnRoute) stop() { r.busy.Lock() }
 
 // check runs repair, unless other work in the background is still running, and ends the session if it fails. It returns

@@ -1,5 +1,23 @@
 package rabbitmq
 
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
 // RabbitMQ 4 stores AMQP 1.0 messages as they are, and converts them on delivery to an AMQP 0.9.1 client. If that
 // fails, it closes the client's connection, and the next client's, until the message reaches its delivery limit and is
 // gone. After such a close, the driver reads the head of the queue over AMQP 1.0 (a scan). It replaces each bad message
@@ -7,21 +25,6 @@ package rabbitmq
 //
 // In this file, target names the source, and queue is where the bad message is: the source, or its hold queue. If an
 // operator's read of a queue starts the repair (see recoverScan), queue can be any queue, and target is empty.
-
-import (
-	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"maps"
-	"strings"
-	"time"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/topology"
-)
 
 // errBrokerInternal means that the broker closed the connection because of an internal error.
 var errBrokerInternal = fmt.Errorf("%w: internal error", broker.ErrUnreachable)
@@ -293,4 +296,364 @@ func ifFaulty(f *amqp10.Message) *amqp10.Message {
 		return nil
 	}
 	return f
+}
+
+// Usually a read over AMQP 1.0 shows what is wrong with a message. But there the broker overwrites some annotations
+// with its own, which can hide the fault. This section finds such a message by trial.
+
+// repairByProbing finds one message that ends connections, the culprit, and replaces it by a readable copy. It returns
+// how many it replaced. target names the queue that the service consumes, if that is known.
+//
+// It first takes up to limit messages over AMQP 0.9.1: those that arrive before the connection ends are deliverable. It
+// then reads the queue over AMQP 1.0, which keeps each message that it has read unacknowledged, and so away from other
+// readers. The position does not identify the culprit there, since a quorum queue puts a requeued message behind
+// earlier ones. So it suspects the message, among the rest, that was delivered most often. A classic queue counts
+// nothing, but keeps its order, so each candidate is tested in turn.
+//
+// Another consumer may have the culprit meanwhile, and a copy of an innocent message could lack some headers. So a
+// suspect is replaced only if no connection ends while we keep it unacknowledged.
+func (b messageRepairer) repairByProbing(ctx context.Context, queue string, limit int, target broker.Target) (n int, err error) {
+	own := b.consume.newPrivate()
+	defer b.consume.closePrivate(own)
+	lockErr := lockRepair(ctx, own, namesOf(b.conf.Namespace).Replay(queue))
+	if amqpErr := serverError(lockErr); amqpErr != nil && amqpErr.Code == amqp.ResourceLocked { // another process is searching
+		return 0, nil
+	}
+	deliverable, err := b.deliverableBodies(ctx, queue, limit)
+	if !errors.Is(err, errBrokerInternal) { // no message has ended the connection, so there is nothing to find
+		return 0, err
+	}
+	if lockErr != nil {
+		// Reported only now, so that a user who may not declare the lock is not bothered unless there is a culprit.
+		return 0, classifyRefusal("the lock for a repair", []grant{{Right: "configure", Kind: "queue", Name: namesOf(b.conf.Namespace).Replay(queue)}}, lockErr)
+	}
+	// othersAreDeliverable reports whether a connection survives the next messages, those that the read does not hold.
+	othersAreDeliverable := func() bool {
+		_, err := b.receiveUntilClosed(ctx, queue, scanWindow)
+		return err == nil
+	}
+	var suspect *amqp10.Message
+	found := false
+	// The read goes a window further than the first one, since requeuing may have moved the culprit back. It replaces
+	// each message that this function returns.
+	n, _, err = b.scanAMQP10(ctx, queue, limit+scanWindow, target, func(m *amqp10.Message) *amqp10.Message {
+		switch {
+		case found: // one replacement is enough
+			return nil
+		case m == nil: // the end of the read
+			if suspect != nil && othersAreDeliverable() {
+				return suspect
+			}
+			return nil
+		}
+		// The two protocols share no delivery id, so recognize the deliverable messages by their bodies.
+		if body := sha256.Sum256(m.Body); deliverable[body] > 0 {
+			deliverable[body]--
+			return nil
+		}
+		switch {
+		case m.FirstDelivery: // never delivered, so it has ended no connection
+		case m.AcquiredCount() == 0: // no count: it is the culprit if connections survive while we hold it
+			found = othersAreDeliverable()
+			if found {
+				return m
+			}
+		case suspect == nil || m.AcquiredCount() > suspect.AcquiredCount(): // delivered most often so far
+			suspect = m
+		}
+		return nil
+	})
+	return n, err
+}
+
+// deliverableBodies is [messageRepairer.receiveUntilClosed], with a second try if the connection ends without a reason.
+// One of our writes can fail before the broker's reason is read, which would hide an [errBrokerInternal].
+func (b messageRepairer) deliverableBodies(ctx context.Context, queue string, limit int) (map[[sha256.Size]byte]int, error) {
+	bodies, err := b.receiveUntilClosed(ctx, queue, limit)
+	if errors.Is(err, broker.ErrUnreachable) && !errors.Is(err, errBrokerInternal) && !isNoAnswer(err) { // no reason
+		return b.receiveUntilClosed(ctx, queue, limit)
+	}
+	return bodies, err
+}
+
+// lockRepair lets one process at a time search, because a search keeps messages unacknowledged, including the one that
+// another would look for. The lock is an exclusive queue, which ends with the given connection. Callers give it the
+// name of the searched queue's replay exchange: that is unique to the queue, and queues and exchanges do not share
+// their names.
+func lockRepair(ctx context.Context, own *lazyConn, name string) error {
+	c, err := own.get(ctx)
+	if err != nil {
+		return err
+	}
+	ch, err := openChannel(ctx, c)
+	if err != nil {
+		return err
+	}
+	return callErr(ctx, c, func() error {
+		_, err := ch.QueueDeclare(name, notDurable, noAutoDelete, exclusive, awaitReply, nil)
+		return err
+	})
+}
+
+// receiveUntilClosed takes up to limit messages from queue and requeues them. It returns how often each body came, by
+// its hash, also if the connection ends. It has a connection of its own. It takes one message at a time, because good
+// messages that the broker sent together with a bad one would be lost with the connection.
+func (b messageRepairer) receiveUntilClosed(ctx context.Context, queue string, limit int) (bodies map[[sha256.Size]byte]int, err error) {
+	own := b.consume.newPrivate()
+	defer b.consume.closePrivate(own)
+	c, err := own.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ch, err := openChannel(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	bodies = map[[sha256.Size]byte]int{}
+	taken := 0
+	for ; taken < limit; taken++ {
+		m, err := takeOne(ctx, c, ch, queue, taken)
+		if err != nil {
+			return bodies, err
+		}
+		if m == nil {
+			break
+		}
+		bodies[sha256.Sum256(m.Body)]++
+	}
+	// takeOne has left its last consumer running. That has the number taken if it got no message, and limit-1
+	// otherwise.
+	lastConsumer := probeConsumerTag(min(taken, limit-1))
+	return bodies, callEach(ctx, c,
+		func() error { return ch.Cancel(lastConsumer, awaitReply) },
+		func() error { return ch.Nack(everyTag, andEarlier, withRequeue) }, // a close would count as a delivery
+		ch.Close)
+}
+
+// probeConsumerTag is the name of the consumer that takes message number i, from 0. An operator may see it in the
+// broker's list of consumers.
+func probeConsumerTag(i int) string { return fmt.Sprintf("holdfast looks %06d", i) }
+
+// singleDeliveryWait is how long the broker may take to give out one message.
+const singleDeliveryWait = time.Second
+
+// takeOne takes the next message, or nil if none comes. i is how many were taken before. Each message gets its own
+// consumer, which starts before the previous one ends and has priority over other clients. So on a queue with a single
+// active consumer, it is next in line.
+//
+// The first consumer has no priority, so that it does not displace the active consumer, whose connection the culprit
+// may end. That avoids a bug of quorum queues in RabbitMQ 4.3: if a displaced consumer dies with unacknowledged
+// messages, the queue later makes it the active one again, and never delivers another message.
+func takeOne(ctx context.Context, c *conn, ch *amqp.Channel, queue string, i int) (*amqp.Delivery, error) {
+	priority := int32(min(i, 1)) // 0 for the first, and then 1
+	var feed <-chan amqp.Delivery
+	err := callEach(ctx, c,
+		func() error { return ch.Qos(1, noByteLimit, perConsumer) },
+		func() (err error) {
+			feed, err = ch.Consume(queue, probeConsumerTag(i), manualAck, notExclusive, allowLocal, awaitReply, amqp.Table{"x-priority": priority})
+			return err
+		},
+		func() error { return ch.Cancel(probeConsumerTag(i-1), awaitReply) }) // harmless if there is none (i == 0)
+	if err != nil {
+		return nil, err
+	}
+	late := time.NewTimer(singleDeliveryWait)
+	defer late.Stop()
+	select {
+	case m, ok := <-feed:
+		if !ok {
+			return nil, c.preferConnError(amqp.ErrClosed)
+		}
+		return &m, nil
+	case <-late.C:
+		return nil, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// The repair's read over AMQP 1.0 can itself end at a message that RabbitMQ cannot convert to 1.0, a blocker. This
+// section gets past a blocker, and removes one that neither protocol can deliver. Asked for such a message, the broker
+// closes the connection with [errBrokerInternal].
+
+// placeholderText is the fault that a placeholder reports. It takes the place of a list of what could not be read,
+// hence "all of it".
+const placeholderText = "all of it: RabbitMQ cannot give it out over AMQP 1.0 either, so that this note is all that is left of it"
+
+// skipBlocker moves the first messages of queue to its end over AMQP 0.9.1. The last of them is the blocker. If the
+// broker cannot deliver that one either, it would block the queue for good, so a placeholder replaces it. It returns
+// how many messages it replaced: 1 or 0.
+func (b messageRepairer) skipBlocker(ctx context.Context, queue string, messages int, target broker.Target) (n int, err error) {
+	step := max(1, messages-1) // those before the blocker can move together
+	for left, lostConns := messages, 0; left > 0 && lostConns < maxConnectionLosses; {
+		moved, err := b.moveToTail(ctx, queue, min(step, left))
+		left -= moved
+		switch {
+		case errors.Is(err, errBrokerInternal) && step == 1:
+			// This one message has ended the connection. But a quorum queue puts a requeued message behind earlier
+			// ones, so the head may be another message now. Replace it only if it blocks AMQP 1.0 too.
+			replaceNone := func(*amqp10.Message) *amqp10.Message { return nil }
+			if _, blockedAt, _ := b.scanAMQP10(ctx, queue, 1, target, replaceNone); blockedAt > 0 {
+				return b.replaceWithPlaceholder(ctx, queue, target)
+			}
+			lostConns++
+		case err != nil && !errors.Is(err, errBrokerInternal): // no message is to blame
+			return 0, err
+		case err == nil && moved == 0: // the queue is empty, or no copy was stored
+			return 0, nil
+		case err != nil || left == 1: // a message among these has ended the connection, or only the blocker is left
+			step = 1
+		}
+	}
+	return 0, nil
+}
+
+// maxConnectionLosses limits how many connections the search for an undeliverable message may lose.
+const maxConnectionLosses = 5
+
+// moveToTail moves the first messages of queue to its end, and returns how many. It may end the
+// connection, and so has its own.
+func (b messageRepairer) moveToTail(ctx context.Context, queue string, messages int) (int, error) {
+	own := b.consume.newPrivate()
+	defer b.consume.closePrivate(own)
+	moved, err := b.scanOnce(ctx, own, queue, broker.SiftOptions{Limit: messages}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		return moveToTailAction(queue, m), nil
+	})
+	return moved.Copied, err
+}
+
+// replaceWithPlaceholder replaces the first message of queue, which nobody can receive, by a placeholder: an empty
+// message with a fault, for which a consumer will park it. The placeholder is stored before the message is removed. It
+// returns 1 if the message is gone.
+//
+// Only a read with automatic acknowledgement removes such a message: the broker forgets it, and then fails with an
+// internal error. If another client has the message just then, that read takes the next one instead, which is published
+// again at once.
+func (b messageRepairer) replaceWithPlaceholder(ctx context.Context, queue string, target broker.Target) (n int, err error) {
+	own := b.consume.newPrivate()
+	defer b.consume.closePrivate(own)
+	// The lock is a queue that is named like the queue's replay exchange.
+	if err := lockRepair(ctx, own, namesOf(b.conf.Namespace).Replay(queue)); err != nil {
+		if amqpErr := serverError(err); amqpErr != nil && amqpErr.Code == amqp.ResourceLocked {
+			// Another process is repairing the queue.
+			return 0, nil
+		}
+		return 0, err
+	}
+	copier, err := b.openCopier(ctx, target)
+	if err != nil {
+		return 0, err
+	}
+	defer copier.close()
+	placeholder := &amqp10.Message{Delivery: amqp.Delivery{RoutingKey: queue, Headers: amqp.Table{}}, Faults: []string{placeholderText}}
+	if err := copier.replace(placeholder, queue, target); err != nil {
+		return 0, err
+	}
+	// The read may remove an innocent message, of which we then have the only copy. So go on for a moment
+	// (broker.Parting) even if ctx ends.
+	graceCtx, end := wait.GracePeriod(ctx, broker.Parting)
+	defer end()
+	taken, err := b.getAutoAck(graceCtx, queue)
+	for _, m := range taken {
+		err = errors.Join(err, b.republish(graceCtx, &amqp10.Message{Delivery: m}, queue, target))
+	}
+	if errors.Is(err, errBrokerInternal) { // the expected end: the message is gone
+		return 1, nil
+	}
+	return 0, err
+}
+
+// openCopier returns a publisher for copies, which parks in the parked queue of target. The caller must close it.
+func (b messageRepairer) openCopier(ctx context.Context, target broker.Target) (repairCopier, error) {
+	c, err := b.consume.get(ctx)
+	if err != nil {
+		return repairCopier{}, err
+	}
+	parked, _ := b.ParkedPlace(target.Queue)
+	return repairCopier{syncPublisher: b.openSyncPublisher(ctx, c), parked: parked}, nil
+}
+
+// republish republishes a message of which we have the only copy. It keeps trying until ctx ends, and
+// parks the message if its queue is full.
+func (b messageRepairer) republish(ctx context.Context, f *amqp10.Message, queue string, target broker.Target) error {
+	for {
+		out, err := b.openCopier(ctx, target)
+		if err == nil {
+			if err = out.publishCopy(f, queue, target); errors.Is(err, broker.ErrRefused) {
+				err = out.park(f, target.Queue)
+			}
+			out.close()
+		}
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// getAutoAck takes the first message of queue with automatic acknowledgement, which removes it. The error is
+// [errBrokerInternal] if the broker failed to deliver it.
+func (b messageRepairer) getAutoAck(ctx context.Context, queue string) (taken []amqp.Delivery, err error) {
+	own := b.consume.newPrivate()
+	defer b.consume.closePrivate(own)
+	c, err := own.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := b.queueInfos.get(ctx, c, queue)
+	if err != nil {
+		return nil, err
+	}
+	ch, err := openChannel(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if found.queueType == queueQuorum && found.singleActive { // such a queue refuses basic.get
+		return consumeAutoAck(ctx, c, ch, queue)
+	}
+	return call(ctx, c, func() ([]amqp.Delivery, error) {
+		m, there, err := ch.Get(queue, autoAck)
+		if !there {
+			return nil, err
+		}
+		return []amqp.Delivery{m}, err
+	})
+}
+
+// consumeAutoAck is getAutoAck for a queue with a single active consumer. More than one message can come before the
+// consumer ends, because a prefetch limit does not hold back messages that need no acknowledgement.
+func consumeAutoAck(ctx context.Context, c *conn, ch *amqp.Channel, queue string) (taken []amqp.Delivery, err error) {
+	var feed <-chan amqp.Delivery
+	err = callEach(ctx, c,
+		func() error { return ch.Qos(1, noByteLimit, perConsumer) },
+		func() (err error) {
+			feed, err = ch.Consume(queue, probeConsumerTag(0), autoAck, notExclusive, allowLocal, awaitReply, nil)
+			return err
+		})
+	if err != nil {
+		return nil, err
+	}
+	late := time.NewTimer(singleDeliveryWait)
+	defer late.Stop()
+	select {
+	case m, there := <-feed:
+		if !there {
+			return nil, c.preferConnError(amqp.ErrClosed)
+		}
+		taken = append(taken, m)
+	case <-late.C:
+	}
+	err = callErr(ctx, c, func() error { return ch.Cancel(probeConsumerTag(0), awaitReply) })
+	for err == nil { // collect what came before the cancel, which closes feed
+		m, there := <-feed
+		if !there {
+			break
+		}
+		taken = append(taken, m)
+	}
+	return taken, err
 }

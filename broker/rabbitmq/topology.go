@@ -1,11 +1,7 @@
 package rabbitmq
 
-// Package topology names the queues and exchanges of a source's layout. This file declares them, and turns the broker's
-// refusals into errors that say what to do.
-//
-// Package topology calls a delay queue a rung.
-
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,13 +9,20 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
+
+// Package topology names the queues and exchanges of a source's layout. This file declares them, and turns the broker's
+// refusals into errors that say what to do.
+//
+// Package topology calls a delay queue a rung.
 
 const (
 	argSingleActive    = "x-single-active-consumer"
@@ -310,4 +313,166 @@ func exclusiveError(what string, amqpErr *amqp.Error) error {
 		return nil
 	}
 	return classified(broker.ErrDetached, "somebody consumes %s exclusively: this consumer starts when that one stops", what)
+}
+
+// A starting consumer declares many queues and bindings. A channel carries one request at a time, so it saves round
+// trips by using several. No-wait requests on one channel are no alternative: after a refusal, one of them could follow
+// the channel's close, which ends the connection.
+
+const (
+	// declareChannels is the most channels that are used. That is enough to bind the queues of the default retry policy
+	// at once.
+	declareChannels = 10
+
+	// minChannelMax is the channel limit from which a connection has that many to spare.
+	minChannelMax = 256
+)
+
+// declareStep is one request of a declaration.
+type declareStep func(*declarer) error
+
+// topologyStages returns the steps that declare t. A step depends only on earlier stages.
+func topologyStages(t topology.Topology) [][]declareStep {
+	var exchanges, queues, bindings []declareStep
+	for _, x := range t.Exchanges {
+		exchanges = append(exchanges, func(d *declarer) error { return d.declareExchange(x) })
+	}
+	for _, q := range t.Queues {
+		queues = append(queues, func(d *declarer) error { return d.declareQueue(q) })
+	}
+	for _, b := range t.Bindings {
+		bindings = append(bindings, func(d *declarer) error { return d.bind(b) })
+	}
+	return [][]declareStep{exchanges, queues, bindings}
+}
+
+// declarerGroup shares the steps of each stage among its channels.
+type declarerGroup []*declarer
+
+func newDeclarerGroup(ctx context.Context, c *conn, l layout, channels int) declarerGroup {
+	g := make(declarerGroup, channels)
+	for i := range g {
+		g[i] = &declarer{layout: l, ctx: ctx, conn: c}
+	}
+	return g
+}
+
+// run runs the stages in order. Of n declarers, each takes every nth step of a stage. It returns the error of the
+// earliest step that has failed.
+func (g declarerGroup) run(stages [][]declareStep) error {
+	for _, steps := range stages {
+		errs := make([]error, len(steps))
+		g.each(func(first int, d *declarer) {
+			if first >= len(steps) && len(steps) > 0 {
+				_ = d.ensureChannel() // this declarer is idle, so open its channel for a later stage, which reports any failure
+			}
+			for i := first; i < len(steps); i += len(g) {
+				errs[i] = steps[i](d)
+				if errs[i] != nil {
+					return
+				}
+			}
+		})
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// close closes all channels, and returns the findings.
+func (g declarerGroup) close() (all declareResult) {
+	g.each(func(_ int, d *declarer) { d.close() })
+	for _, d := range g {
+		all.holdLimited = all.holdLimited || d.result.holdLimited
+		all.warnings = append(all.warnings, d.result.warnings...)
+	}
+	return all
+}
+
+// each calls do for all declarers concurrently, and waits for them.
+func (g declarerGroup) each(do func(int, *declarer)) {
+	var all sync.WaitGroup
+	for i, d := range g {
+		all.Go(func() { do(i, d) })
+	}
+	all.Wait()
+}
+
+// The copy of a failed message waits in a delay queue or the hold queue, and then returns to its source. By default it
+// comes through a direct exchange, with the source's name as its routing key. With keep_routing_key it has its original
+// key, and needs fanout exchanges of its own, the keyed path.
+
+// returnPath says where to publish the copies that come back to one source.
+type returnPath struct {
+	names   names
+	queue   string
+	keepKey bool // use the keyed path
+}
+
+func (l layout) returnPath() returnPath {
+	return returnPath{names: l.names, queue: l.queue, keepKey: l.keepKey && !topology.ServerNamed(l.queue)}
+}
+
+// topology returns the exchanges and bindings that lead from the delay queues back to the source.
+func (p returnPath) topology() topology.Topology {
+	return p.names.DeclaresWayBack(topology.Source{Queue: p.queue, KeepKey: p.keepKey})
+}
+
+func (p returnPath) delayQueue(delay time.Duration) string {
+	if p.keepKey {
+		return p.names.KeyedRung(p.queue, delay)
+	}
+	return p.names.Rung(p.queue, delay)
+}
+
+// toDelayQueue returns where to publish a copy that is to wait for delay.
+func (p returnPath) toDelayQueue(delay time.Duration, originalKey string) (exchange, key string) {
+	switch {
+	case p.keepKey: // a fanout exchange with the delay queue's name
+		return p.delayQueue(delay), p.key(originalKey)
+	case topology.ServerNamed(p.queue): // such sources share one delay queue (a rung) for each delay
+		return p.names.SharedRung(delay), p.queue
+	}
+	return p.names.Exchange(), p.delayQueue(delay)
+}
+
+// exchange returns the exchange that leads to the source without a delay.
+func (p returnPath) exchange() string {
+	if p.keepKey {
+		return p.names.KeyedReturn(p.queue)
+	}
+	return p.names.Return()
+}
+
+// key is the routing key with which a copy returns. originalKey may come from a header, and be too long for a key.
+func (p returnPath) key(originalKey string) string {
+	if p.keepKey && len(originalKey) <= wire.MaxShortString {
+		return originalKey
+	}
+	return p.queue
+}
+
+// findReturnPath returns the keyed path if that is configured, or if its exchange exists because another consumer uses
+// it: an operator's URL may lack the setting. In that case it also declares the path, and checks that we may publish
+// there. The broker logs each request for a missing exchange, so call it only when a copy must return.
+func (d *declarer) findReturnPath() (returnPath, error) {
+	configured := d.returnPath()
+	if configured.keepKey || topology.ServerNamed(d.queue) {
+		return configured, nil
+	}
+	keyed := configured
+	keyed.keepKey = true
+	err := d.checkExchangeExists(keyed.exchange(), nil)
+	if errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrPermission) {
+		// A user who never had the setting may not be allowed to ask.
+		return configured, nil
+	}
+	if err != nil {
+		return keyed, err
+	}
+	if err := d.declareTopology(keyed.topology()); err != nil {
+		return keyed, err
+	}
+	return keyed, d.mayPublish(keyed.exchange())
 }

@@ -1,8 +1,5 @@
 package rabbitmq
 
-// An outlet is a producer's asynchronous publisher to one exchange. Its main user is the relay, which publishes the
-// rows of an outbox table.
-
 import (
 	"context"
 	"errors"
@@ -14,6 +11,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
+
+// An outlet is a producer's asynchronous publisher to one exchange. Its main user is the relay, which publishes the
+// rows of an outbox table.
 
 // maxBody is the highest message size limit that RabbitMQ can be configured with.
 const maxBody = 512 << 20

@@ -1,12 +1,5 @@
 package rabbitmq
 
-// Acknowledging many deliveries in one frame is much faster than one frame each. But AMQP's multiple flag covers every
-// earlier delivery of the channel, and handlers finish in any order. A delivery is settled here once its owner has
-// decided to acknowledge or requeue it, even if the broker does not know yet.
-//
-// A channel numbers its deliveries from 1, and that number is the tag. Say that 1, 2 and 4 are settled. One frame
-// acknowledges 1 and 2. But 4 is "deferred": it waits a little for 3, and failing that gets a frame of its own.
-
 import (
 	"context"
 	"slices"
@@ -17,6 +10,13 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
+
+// Acknowledging many deliveries in one frame is much faster than one frame each. But AMQP's multiple flag covers every
+// earlier delivery of the channel, and handlers finish in any order. A delivery is settled here once its owner has
+// decided to acknowledge or requeue it, even if the broker does not know yet.
+//
+// A channel numbers its deliveries from 1, and that number is the tag. Say that 1, 2 and 4 are settled. One frame
+// acknowledges 1 and 2. But 4 is "deferred": it waits a little for 3, and failing that gets a frame of its own.
 
 const (
 	// ackBatch is how many settled deliveries trigger an acknowledgement. ackBatchWait is how long the

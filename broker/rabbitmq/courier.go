@@ -1,8 +1,5 @@
 package rabbitmq
 
-// When the failure store replays messages, or puts them back into their queue, it publishes through a courier. So do
-// some scans and edits.
-
 import (
 	"context"
 	"errors"
@@ -11,6 +8,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
+
+// When the failure store replays messages, or puts them back into their queue, it publishes through a courier. So do
+// some scans and edits.
 
 // courier implements [broker.Courier]: it publishes copies of stored messages, many at once.
 //

@@ -1,12 +1,5 @@
 package rabbitmq
 
-// This file routes the copies of a replay to a queue or an exchange. A fresh copy starts again as a new message. Any
-// other keeps its failure headers, and so its count of attempts.
-//
-// Per-service permissions usually forbid the default exchange, so a copy for a queue goes through an exchange that
-// Holdfast declares; that is its route. A fresh copy takes the queue's replay exchange, unless its target asks for the
-// default exchange. Any other takes the return path, by which a consumer's retries come back to the queue.
-
 import (
 	"cmp"
 	"context"
@@ -23,6 +16,13 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
+
+// This file routes the copies of a replay to a queue or an exchange. A fresh copy starts again as a new message. Any
+// other keeps its failure headers, and so its count of attempts.
+//
+// Per-service permissions usually forbid the default exchange, so a copy for a queue goes through an exchange that
+// Holdfast declares; that is its route. A fresh copy takes the queue's replay exchange, unless its target asks for the
+// default exchange. Any other takes the return path, by which a consumer's retries come back to the queue.
 
 // copyRouter builds and publishes copies, such as those of one replay. It declares each route on first use.
 type copyRouter struct {

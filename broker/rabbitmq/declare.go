@@ -1,8 +1,5 @@
 package rabbitmq
 
-// This file lets a service declare its own queue, with its exchanges and bindings. A queue or exchange that exists is
-// left as it is.
-
 import (
 	"cmp"
 	"context"
@@ -19,6 +16,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/topology"
 )
+
+// This file lets a service declare its own queue, with its exchanges and bindings. A queue or exchange that exists is
+// left as it is.
 
 var _ broker.Declarer = (*Broker)(nil)
 

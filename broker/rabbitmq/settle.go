@@ -1,9 +1,5 @@
 package rabbitmq
 
-// This file carries out the consumer's decision on a delivery (its [broker.Fate]). A message that has failed is copied
-// with failure headers: to a delay queue, the hold queue or the parked queue, or to the end of its source. The original
-// is acknowledged only after the copy is confirmed, so a fault can duplicate a message but not lose it.
-
 import (
 	"context"
 	"crypto/rand"
@@ -18,6 +14,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/replyaddress"
 	"github.com/holdfast-mq/holdfast/topology"
 )
+
+// This file carries out the consumer's decision on a delivery (its [broker.Fate]). A message that has failed is copied
+// with failure headers: to a delay queue, the hold queue or the parked queue, or to the end of its source. The original
+// is acknowledged only after the copy is confirmed, so a fault can duplicate a message but not lose it.
 
 // settle carries out the decision on d. Every path ends in d.onSettled, which calls done. For an ack or a nack, s.acks
 // gets there after writing it, by calling onSettled of the given observer.

@@ -1,8 +1,5 @@
 package rabbitmq
 
-// A drain consumes in batches, and acknowledges each batch once it is stored. RabbitMQ has no prefetch in bytes, so
-// most of this file adapts the prefetch to the size of the messages.
-
 import (
 	"context"
 	"errors"
@@ -18,6 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/drainbudget"
 	"github.com/holdfast-mq/holdfast/topology"
 )
+
+// A drain consumes in batches, and acknowledges each batch once it is stored. RabbitMQ has no prefetch in bytes, so
+// most of this file adapts the prefetch to the size of the messages.
 
 // minPrefetch is a drain's prefetch until it knows how large the messages are, and whether the store works.
 const minPrefetch = drainbudget.MinMessages

@@ -1,5 +1,25 @@
 package kafka
 
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+)
+
 // Before Holdfast replays dead letters to a target, it checks what could go wrong. This file gathers the facts for that
 // check: about the target, and about each message.
 //
@@ -7,22 +27,6 @@ package kafka
 //   - the queue's retry topic, if Holdfast's consumers have read the queue;
 //   - its replay topic, which is meant for that group alone, if it exists and the group is not running without it;
 //   - TOPIC itself, the source, where every other group gets them too.
-
-import (
-	"cmp"
-	"context"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
-)
 
 // commitsInterval is how often a long replay reads the offsets of other groups again.
 const commitsInterval = 10 * time.Second
@@ -228,4 +232,249 @@ func (i *copyInspector) superseded(ctx context.Context, m *broker.Stored, target
 		original = dlqformat.DeadLetter{Headers: m.Message.Headers, Body: m.Message.Body}.KafkaSource()
 	}
 	return topic.hasNewer(ctx, key, m.FreshBody(), original)
+}
+
+// If the topic of a replay is compacted, and has got a newer value or a tombstone for a record's key meanwhile, the
+// copy would replace it. This section finds that out before the replay.
+
+// latestInterval is how long a replay relies on what it has read of a compacted topic. A longer time saves fetches, but
+// misses more of the values that arrive during the replay.
+const latestInterval = 250 * time.Millisecond
+
+// hashSeed is for the indexes of records, which stay within this process.
+var hashSeed = maphash.MakeSeed()
+
+// compactedTopic knows the latest record of each key. Kafka cannot look a key up, so it reads the partitions.
+type compactedTopic struct {
+	name       string
+	logs       logReader
+	expires    bool             // retention deletes records, too
+	partitions []*latestRecords // by partition number
+}
+
+// latestRecords is an index of one partition: it has the latest record of each key among the offsets from first up to
+// next. It keeps hashes of keys and values, because a topic can be large.
+type latestRecords struct {
+	log         *partitionLog
+	first, next int64 // first starts as MaxInt64, so that the first look-up builds the index
+	readAt      time.Time
+	byKey       map[uint64]latestRecord // by the key's hash; nil until the first look-up
+}
+
+type latestRecord struct {
+	offset int64
+	value  uint64 // its hash
+}
+
+// openCompacted prepares to look up the keys of a topic. It returns nil if the topic is not compacted. A topic that is
+// missing, or hides its settings from this user, counts as not compacted: [Broker.DescribeTarget] already tells the
+// user that the settings could not be read.
+func (l logReader) openCompacted(ctx context.Context, name string) (*compactedTopic, error) {
+	settings, err := l.cluster.topicSettings(ctx, name)
+	if err != nil && !isMissingOrDenied(err) {
+		return nil, err
+	}
+	keeps := retentionOf(settings) // a limit of 0 is none
+	if !keeps.compacted {
+		return nil, nil
+	}
+	logs, err := l.list(ctx, name)
+	t := &compactedTopic{name: name, logs: l, expires: keeps.age > 0 || keeps.bytes > 0}
+	for _, p := range logs {
+		t.partitions = append(t.partitions, &latestRecords{log: p, first: math.MaxInt64})
+	}
+	return t, err
+}
+
+// hasNewer reports whether publishing key and value again would replace another value of key, or undo its deletion.
+// original is the position of the record that failed, as far as it is known.
+func (t *compactedTopic) hasNewer(ctx context.Context, key, value []byte, original dlqformat.KafkaSource) (bool, error) {
+	partitionExists := 0 <= original.Partition && original.Partition < int64(len(t.partitions))
+	if original.Topic != t.name || original.Offset < 0 || !partitionExists { // no usable position
+		return t.hasOtherValue(ctx, key, value)
+	}
+	p := t.partitions[original.Partition]
+	latest, found, err := p.lookUp(ctx, t.logs, key, original.Offset)
+	switch {
+	case err != nil:
+		return false, err
+	case !found:
+		// No record from the original's offset on has this key. Unless an operator has edited the key before the
+		// replay, the original is gone. If retention has moved the partition's start (log.from) past it, nothing is
+		// newer. Every other case counts as a newer record: the key may have been deleted, and compaction may since
+		// have removed both the original and the tombstone (after a day by default). A copy would undo that deletion.
+		expired := t.expires && original.Offset < p.log.from
+		return !expired, nil
+	}
+	// The offset is tested too, because value may differ from the original's, as after an edit.
+	isOriginal := latest.offset == original.Offset
+	return !isOriginal && latest.value != maphash.Bytes(hashSeed, value), nil
+}
+
+// hasOtherValue reports whether the latest record of key in any partition has another value. It serves for a dead
+// letter without a position: if its original is still the latest of its key, the topic has the same value.
+func (t *compactedTopic) hasOtherValue(ctx context.Context, key, value []byte) (bool, error) {
+	for _, p := range t.partitions {
+		latest, found, err := p.lookUp(ctx, t.logs, key, 0)
+		if err != nil {
+			return false, err
+		}
+		if found && latest.value != maphash.Bytes(hashSeed, value) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// lookUp returns the latest record of key. It first reads what the index lacks of the offsets between the parameter
+// from and the partition's end. So a record before from is only found if the index happens to reach back that far.
+func (p *latestRecords) lookUp(ctx context.Context, logs logReader, key []byte, from int64) (latestRecord, bool, error) {
+	if from < p.first {
+		// The index does not reach back to from, so build it anew. It covers the whole partition if it was built
+		// before, since dead letters in descending order would otherwise cost a read each. It also does if from is
+		// beyond the end that the partition had when it was listed (log.to).
+		isRebuild := p.byKey != nil
+		beyondEnd := from > p.log.to // nothing can be read from there, as when the topic was deleted and made again
+		if isRebuild || beyondEnd {
+			from = 0
+		}
+		*p = latestRecords{log: p.log, first: from, next: from, byKey: map[uint64]latestRecord{}}
+	}
+	if time.Since(p.readAt) > latestInterval {
+		err := logs.readToEnd(ctx, p.log, &p.next, func(r *kgo.Record) { // advances p.next
+			p.byKey[maphash.Bytes(hashSeed, r.Key)] = latestRecord{r.Offset, maphash.Bytes(hashSeed, r.Value)}
+		})
+		if err != nil {
+			return latestRecord{}, false, err
+		}
+		p.readAt = time.Now()
+	}
+	latest, found := p.byKey[maphash.Bytes(hashSeed, key)]
+	return latest, found, nil
+}
+
+// Another tool may already have redriven a dead letter, that is, published it to its source topic again. A replay would
+// then repeat it. So before a replay, this section searches the source topic for a later record with the same key and
+// value.
+
+// The bounds of the search for redriven records in one topic.
+const (
+	maxRecentRecords = 1_000_000
+	recentTimeout    = 20 * time.Second
+)
+
+// errTooManyRecent stands for either bound: a search that runs out of time is taken to have had too much to read.
+var errTooManyRecent = errors.New("it has too many newer records")
+
+// recentRecords indexes what a topic has got since a time. It covers all partitions, because a redrive may choose another.
+type recentRecords struct {
+	topic string
+	logs  logReader
+
+	since, readAt time.Time // the index covers the time between them; readAt is when the last read began
+	partitions    []*partitionLog
+	next          map[int32]int64         // by partition: the offset at which to go on reading
+	latest        map[uint64]recentRecord // the index: the newest record for each recordHash; nil until the first rewind
+	incomplete    error                   // why the index lacks records; once it is set, nothing more is read
+}
+
+// recentRecord is a record's position, and its timestamp in Unix milliseconds.
+type recentRecord struct{ partition, offset, millis int64 }
+
+func recordHash(key, value []byte) uint64 {
+	return maphash.Comparable(hashSeed, [2]uint64{maphash.Bytes(hashSeed, key), maphash.Bytes(hashSeed, value)})
+}
+
+// repeats reports whether the topic got this record again, after its dead letter was written. failedAt is the dead
+// letter's timestamp, and original is the position of the record that failed.
+func (t *recentRecords) repeats(key, value []byte, failedAt time.Time, original dlqformat.KafkaSource) bool {
+	r, found := t.latest[recordHash(key, value)]
+	switch {
+	case !found:
+		return false
+	case original.Topic == "" || original.Offset < 0 || original.Partition < 0:
+		// Without a position, a record with the same time could be the original: a dead letter may keep its timestamp.
+		return !failedAt.IsZero() && r.millis > failedAt.UnixMilli()
+	}
+	// The position tells the original from a repeat, so here an equal time counts too.
+	isOriginalOrEarlier := r.partition == original.Partition && r.offset <= original.Offset
+	return r.millis >= failedAt.UnixMilli() && !isOriginalOrEarlier
+}
+
+// cover reads what the index lacks of the time between from and to. If it fails or reaches a bound, it sets
+// t.incomplete.
+func (t *recentRecords) cover(ctx context.Context, from, to time.Time) {
+	mustRewind := t.latest == nil || from.Before(t.since)
+	mustReadOn := t.readAt.Before(to)
+	lacksRecords := mustRewind || mustReadOn
+	if t.incomplete != nil || !lacksRecords {
+		return
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, recentTimeout, errTooManyRecent)
+	defer cancel()
+	if mustRewind {
+		t.incomplete = t.rewind(ctx, from)
+	}
+	t.readAt = time.Now()
+	if t.incomplete == nil {
+		t.incomplete = t.read(ctx)
+	}
+}
+
+// rewind makes the next read start at the time to, or earlier.
+func (t *recentRecords) rewind(ctx context.Context, to time.Time) (err error) {
+	if t.latest == nil {
+		t.latest = map[uint64]recentRecord{}
+	} else {
+		// Go back half as far again (3 hours for 2), so that ever older dead letters do not cost a read each. Abs keeps
+		// the direction if to is in the future.
+		to = to.Add(-time.Since(to).Abs() / 2)
+	}
+	t.since = to
+	t.partitions, err = t.logs.list(ctx, t.topic)
+	if err != nil {
+		return err
+	}
+	infos, err := t.logs.cluster.locateTopics(ctx, t.topic) // one for each name, with an error of its own
+	if err != nil {
+		return err
+	}
+	// Kafka gives negative timestamps special meanings, such as "the latest offset".
+	t.next, err = t.logs.offsetsAt(ctx, infos[0], max(to.UnixMilli(), 0))
+	return cmp.Or(infos[0].err, err)
+}
+
+// read indexes the records from t.next to the end of each partition.
+func (t *recentRecords) read(ctx context.Context) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	for _, p := range t.partitions {
+		next := t.next[p.partition]
+		if next < 0 { // Kafka's answer in rewind if the partition has nothing that recent, so start at its end
+			next = p.to
+		}
+		err := t.logs.readToEnd(ctx, p, &next, func(r *kgo.Record) { // advances next
+			t.add(p.partition, r)
+			if len(t.latest) >= maxRecentRecords {
+				stop(errTooManyRecent)
+			}
+		})
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		t.next[p.partition] = next
+	}
+	return nil
+}
+
+// add indexes r, unless an earlier replay by Holdfast has published it. That replay removed the dead letter which it
+// sent. So r is no redrive of a dead letter that still waits, even if key and value are equal.
+func (t *recentRecords) add(partition int32, r *kgo.Record) {
+	if slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == broker.HeaderReplayID }) {
+		return
+	}
+	hash := recordHash(r.Key, r.Value)
+	if millis := r.Timestamp.UnixMilli(); millis >= t.latest[hash].millis {
+		t.latest[hash] = recentRecord{partition: int64(partition), offset: r.Offset, millis: millis}
+	}
 }

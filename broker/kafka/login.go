@@ -1,24 +1,36 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"golang.org/x/oauth2"
+	"golang.org/x/oauth2/clientcredentials"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
@@ -199,4 +211,224 @@ func explainLogin(err error) error {
 		return fmt.Errorf("if this lasts, the URL may lack a login, tls=true or certfile: %w", err)
 	}
 	return err
+}
+
+// scramChoice is SCRAM-SHA-512, unless the user has a password only for SCRAM-SHA-256. A broker offers its mechanisms before
+// it knows the user, and the client takes a refused login as final. So a trial login decides.
+type scramChoice struct {
+	sha512, sha256 sasl.Mechanism
+	only256        atomic.Bool
+
+	mu      sync.Mutex // held during a trial
+	decided bool
+}
+
+func (s *scramChoice) current() sasl.Mechanism {
+	if s.only256.Load() {
+		return s.sha256
+	}
+	return s.sha512
+}
+
+// Name implements [sasl.Mechanism].
+func (s *scramChoice) Name() string { return s.current().Name() }
+
+// Authenticate implements [sasl.Mechanism].
+func (s *scramChoice) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
+	return s.current().Authenticate(ctx, host)
+}
+
+// decide chooses the mechanism by trial logins, unless it is chosen already. If both fail, the choice stays open, and
+// the real login reports why.
+func (s *scramChoice) decide(try func(sasl.Mechanism) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.decided {
+		return
+	}
+	err := try(s.sha512)
+	if errors.Is(err, kerr.SaslAuthenticationFailed) {
+		err = try(s.sha256)
+		s.only256.Store(err == nil)
+	}
+	s.decided = err == nil || errors.Is(err, kerr.UnsupportedSaslMechanism)
+}
+
+// dialForLogin dials, and prepares the connection's login: it makes the choice of SCRAM first, or watches for
+// throttling.
+func (c *Config) dialForLogin(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := c.dial(ctx, network, address)
+	switch {
+	case err != nil:
+		return nil, err
+	case c.SASL != nil: // this may be Amazon MSK's IAM, which throttles logins
+		return &throttleAwareConn{Conn: conn}, nil
+	case c.login.scram == nil:
+		return conn, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*c.DialTimeout)
+	defer cancel()
+	c.login.scram.decide(func(m sasl.Mechanism) error {
+		client, err := kgo.NewClient(kgo.WithContext(ctx), kgo.SeedBrokers(address), kgo.Dialer(c.dial), kgo.SASL(m), kgo.ClientID(c.Name), kgo.DisableClientMetrics())
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		return client.Ping(ctx)
+	})
+	return conn, nil
+}
+
+func (c *Config) oauthMechanism() (sasl.Mechanism, error) {
+	if c.login.tokenURL != "" {
+		u, err := address.Parse(c.login.tokenURL)
+		if err != nil || !isSafeTokenURL(u) {
+			return nil, errors.New("oauth_token_url must be an https URL without a login")
+		}
+	}
+	extensions := map[string]string{}
+	for pair := range strings.FieldsFuncSeq(c.login.extensions, func(r rune) bool { return r == ',' }) {
+		name, value, ok := strings.Cut(pair, "=")
+		extensions[name] = value
+		if !ok {
+			return nil, errors.New("oauth_extensions must look like NAME=VALUE,NAME=VALUE")
+		}
+	}
+	tokens := &tokenCache{conf: c}
+	return oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
+		token, err := tokens.get(ctx)
+		return oauth.Auth{Token: token, Extensions: extensions}, err
+	}), nil
+}
+
+// isSafeTokenURL accepts https, or http on this machine, without a login in the URL.
+func isSafeTokenURL(u *url.URL) bool {
+	if u.Host == "" || u.User != nil {
+		return false
+	}
+	if u.Scheme == "http" {
+		return address.Loopback(u.Hostname())
+	}
+	return u.Scheme == "https"
+}
+
+// tokenCache gets tokens with the client credentials grant. It renews one when half its life is over, because a broker
+// may end a connection when its token expires.
+type tokenCache struct {
+	conf *Config
+
+	mu      sync.Mutex
+	token   *oauth2.Token
+	renewAt time.Time
+}
+
+// get returns a token. Without a token URL, the password is the token. If a renewal fails, get goes on with the old
+// token while that is valid.
+func (t *tokenCache) get(ctx context.Context) (string, error) {
+	id, secret, err := t.conf.currentLogin(ctx)
+	if err != nil || t.conf.login.tokenURL == "" {
+		return secret, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Now().Before(t.renewAt) {
+		return t.token.AccessToken, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, t.conf.DialTimeout)
+	defer cancel()
+	grant := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: t.conf.login.tokenURL, Scopes: strings.Fields(t.conf.login.scope)}
+	if token, err := t.request(ctx, grant); err == nil {
+		t.token = token
+	} else if !t.token.Valid() {
+		return "", tokenError(err)
+	}
+	t.renewAt = time.Now().Add(max(time.Until(t.token.Expiry)/2, time.Second))
+	return t.token.AccessToken, nil
+}
+
+// request asks the issuer for a token. It trusts the system's certificate authorities, because a private cluster may
+// have a public issuer. If they do not know the issuer, it tries again with the authorities for the brokers.
+func (t *tokenCache) request(ctx context.Context, grant clientcredentials.Config) (*oauth2.Token, error) {
+	token, err := grant.Token(ctx)
+	if !errors.As(err, new(*tls.CertificateVerificationError)) {
+		return token, err
+	}
+	brokers, err := t.conf.loadTLS()
+	if err != nil {
+		return nil, err
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: brokers.RootCAs, MinVersion: tls.VersionTLS12}}
+	defer transport.CloseIdleConnections()
+	return grant.Token(context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Transport: transport}))
+}
+
+// tokenError gives the issuer's error its class. It leaves out the answer's body, which may repeat the secret.
+func tokenError(err error) error {
+	var answer *oauth2.RetrieveError
+	if !errors.As(err, &answer) {
+		return fmt.Errorf("oauth_token_url gives no token: %w: %w", broker.ErrUnreachable, err)
+	}
+	class, status := broker.ErrUnreachable, answer.Response.StatusCode
+	if status >= http.StatusBadRequest && status <= http.StatusForbidden {
+		class = broker.ErrCredentials
+	}
+	return fmt.Errorf("oauth_token_url answers %d %s: %w", status, http.StatusText(status), class)
+}
+
+// Amazon MSK limits how fast clients may log in with IAM. It refuses the others with the error code of a wrong login,
+// which the Kafka client takes as final. Only the text of the answer tells the two apart, so the connection watches for
+// it.
+
+const (
+	// tooManyConnects is how Amazon MSK words its limit on new IAM connections. It has the code of a wrong login.
+	tooManyConnects = "Too many connects"
+
+	// throttlePause outlasts that limit, which is for each second. The client's own backoff is too short.
+	throttlePause = time.Second
+)
+
+// throttledError is temporary, so that the client tries its request again.
+type throttledError struct{}
+
+func (throttledError) Error() string {
+	return "the broker limits new connections, and has not checked the login (" + tooManyConnects + ")"
+}
+
+func (throttledError) Temporary() bool { return true }
+
+// throttleAwareConn turns a throttled login into a failed read. The client would take the answer itself as final.
+type throttleAwareConn struct {
+	net.Conn
+
+	mu        sync.Mutex
+	loggingIn bool   // the last request was a step of a login, during which no other is in flight
+	answer    []byte // to that step, so far
+}
+
+func (c *throttleAwareConn) Write(request []byte) (int, error) {
+	const keyAt = 4 // after the size
+	c.mu.Lock()
+	c.loggingIn = len(request) >= keyAt+2 && kmsg.Key(binary.BigEndian.Uint16(request[keyAt:])) == kmsg.SASLAuthenticate
+	c.answer = nil
+	c.mu.Unlock()
+	return c.Conn.Write(request)
+}
+
+func (c *throttleAwareConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.isThrottled(p[:n]) {
+		time.Sleep(throttlePause)
+		return 0, throttledError{}
+	}
+	return n, err
+}
+
+func (c *throttleAwareConn) isThrottled(read []byte) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.loggingIn {
+		return false
+	}
+	c.answer = append(c.answer, read...)
+	return bytes.Contains(c.answer, []byte(tooManyConnects))
 }

@@ -19,7 +19,7 @@ const (
 	maxGroup = 1024 // Holdfast's limit, because each copy carries the name
 )
 
-// source is a queue: a consumer group on a topic, or on several (topic_list.go).
+// source is a queue: a consumer group on a topic, or on several (source.go).
 type source struct{ topic, group string }
 
 func (s source) String() string { return s.topic + "/" + s.group }

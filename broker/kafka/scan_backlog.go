@@ -1,15 +1,5 @@
 package kafka
 
-// This file finds the records that wait in a topic, or for a group (the queue TOPIC/GROUP), without joining the group.
-// A partitionLog is one partition, with its range of offsets, and the set of those that are "gone": removed by an
-// operator, or settled (finished) by the group. Holdfast's commits carry a ledger, because records can be settled out
-// of order.
-//
-// Holdfast's consumers also read the queue's retry topic, which has copies of failed records. These count unless they
-// have a delay. Its first partition has replays, which are due at once. In others, copies wait for their delay, and may
-// then be forwarded to a partition of the member that must run them. A group that reads a list of topics has one retry
-// topic for all of them, that of the queue */GROUP (source.wholeGroup).
-
 import (
 	"cmp"
 	"context"
@@ -21,7 +11,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
+
+// This file finds the records that wait in a topic, or for a group (the queue TOPIC/GROUP), without joining the group.
+// A partitionLog is one partition, with its range of offsets, and the set of those that are "gone": removed by an
+// operator, or settled (finished) by the group. Holdfast's commits carry a ledger, because records can be settled out
+// of order.
+//
+// Holdfast's consumers also read the queue's retry topic, which has copies of failed records. These count unless they
+// have a delay. Its first partition has replays, which are due at once. In others, copies wait for their delay, and may
+// then be forwarded to a partition of the member that must run them. A group that reads a list of topics has one retry
+// topic for all of them, that of the queue */GROUP (source.wholeGroup).
 
 // backlog is the records that wait in a topic, or for a group.
 type backlog struct {
@@ -274,4 +275,80 @@ func (r waitingRecord) stored(queue string) *broker.Stored {
 	}
 	// Native keeps what a broker.Message cannot hold, so that the record can be rebuilt.
 	return &broker.Stored{Message: &m, Queue: queue, Capture: c, CaptureErr: err, Native: nativeFields(readRecord(r.Record, r.log.kind))}
+}
+
+// A producer's open transaction hides its own records, and all later ones of the partition, from whoever reads only
+// committed records. The driver's scans read that way, so a group may seem to have nothing left while records pile up.
+// This section counts those records.
+
+// openTransaction is the oldest one of a partition.
+type openTransaction struct {
+	partitionID
+	offset  int64 // of its first record
+	blocked int64 // the offsets from there on that the group has not passed
+}
+
+// openTransactions returns those behind which records wait for a group. It returns none for a topic, and none
+// for a share group, which by default reads uncommitted records.
+func (l logReader) openTransactions(ctx context.Context, q *backlog) (all []openTransaction, err error) {
+	if q.group == nil || q.group.isShareGroup() {
+		return nil, nil
+	}
+	for _, topic := range q.group.topics {
+		if !q.hasLogsOf(topic.name) {
+			continue
+		}
+		found, err := l.openTransactionsIn(ctx, q.group, topic.name)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// hasLogsOf is false for a topic whose records a new consumer would skip.
+func (q *backlog) hasLogsOf(topic string) bool {
+	return slices.ContainsFunc(q.logs, func(p *partitionLog) bool { return p.topic == topic })
+}
+
+// openTransactionsIn asks for the ends first, and then for the readable ends. In the other order, records that arrive
+// between the two answers would pass for a transaction.
+func (l logReader) openTransactionsIn(ctx context.Context, group *sourceInfo, topic string) (all []openTransaction, err error) {
+	ends, err := l.highWatermarks(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	logs, err := l.list(ctx, topic)
+	for _, p := range logs {
+		firstBlocked := max(p.to, group.ledger(topic, p.partition).next) // a group may read uncommitted records
+		if blocked := ends[p.partition] - firstBlocked; blocked > 0 {
+			all = append(all, openTransaction{partitionID{topic, p.partition}, p.to, blocked})
+		}
+	}
+	return all, err
+}
+
+// countBlocked returns how many records wait for a group behind open transactions.
+func (l logReader) countBlocked(ctx context.Context, q *backlog) (n int, err error) {
+	open, err := l.openTransactions(ctx, q)
+	for _, t := range open {
+		n += int(t.blocked)
+	}
+	return n, err
+}
+
+func (s *queueSurvey) examineTransactions(ctx context.Context, q *backlog) error {
+	open, err := s.broker.logs.openTransactions(ctx, q)
+	for _, t := range open {
+		// A group that has passed the transaction's start reads uncommitted records, so nothing blocks it. It still has
+		// records to read, which the driver's scans cannot see.
+		if s.group.ledger(t.topic, t.index).next > t.offset {
+			s.Unwatched = true
+			continue
+		}
+		s.Blocked = append(s.Blocked, fmt.Sprintf("%s has %s behind an open transaction, which begins at offset %d",
+			s.namePartition(t.partitionID), textfmt.Amount(t.blocked, "record"), t.offset))
+	}
+	return err
 }

@@ -1,5 +1,19 @@
 package kafka
 
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
+)
+
 // A session runs many records of a partition at once, up to its prefetch, and settles them in any order. So each commit
 // has a ledger. A failed record is settled by writing a copy to a retry, hold or parked topic.
 //
@@ -20,20 +34,6 @@ package kafka
 // The SQS, Pub/Sub and RocketMQ drivers share the session of internal/driver/lease, which gives records back in the
 // background. This one cannot. A record that is given back goes to a buffer and not to the broker, and that must happen
 // under the lock that keeps the order of keys.
-
-import (
-	"context"
-	"fmt"
-	"slices"
-	"sync"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/driver/lease"
-)
 
 const (
 	// leaveTimeout is how long an ended session has for its last commit, and to leave its group.
@@ -342,5 +342,26 @@ func (s *session) await(ctx context.Context, ok func() bool) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+}
+
+// notifier passes a session's notices to its subscriber.
+type notifier struct {
+	listener func(broker.Notice) // may be nil
+	warned   sync.Map            // the time of the last warning, by format
+}
+
+func (n *notifier) notify(kind broker.NoticeKind, text string) {
+	if n.listener != nil {
+		n.listener(broker.Notice{Kind: kind, Text: text})
+	}
+}
+
+// warn reports a fault, at most once a minute for each format. The session's lock is not held.
+func (n *notifier) warn(format string, args ...any) {
+	last, _ := n.warned.Load(format)
+	if at, _ := last.(time.Time); time.Since(at) > time.Minute {
+		n.warned.Store(format, time.Now())
+		n.notify(broker.NoticeWarning, fmt.Sprintf(format, args...))
 	}
 }

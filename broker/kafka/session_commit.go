@@ -6,7 +6,7 @@ package kafka
 //
 // The prefetch bounds the claimed records. A commit lingers, to carry more settlements, as long as the handlers have
 // work. Under steady traffic it also reserves offsets, by counting their deliveries before the records arrive
-// (session_reserve.go).
+// (session_claim.go).
 //
 // A claimed record waits in s.claimed for its commit, and then in s.receivable for the consumer. Records of one key run
 // one after the other; the delivery that runs is the key's holder. A failed record is settled by publishing a copy of

@@ -1,21 +1,27 @@
 package kafka
 
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
 // This file fetches records into a buffer for each partition, and bounds their memory by pausing partitions. A session
 // reads its source, and the driver's retry and hold topics.
 //
 // Of a partition's offsets, p.read is the one after the last fetched record, and p.next is the end of the ledger: all
 // records below it are settled, or listed there.
-
-import (
-	"errors"
-	"fmt"
-	"slices"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/holdfast-mq/holdfast/broker"
-)
 
 const (
 	// A partition is not fetched while its buffer is above its limit. The source's partitions share sourceBuffer bytes,
@@ -218,4 +224,141 @@ func (s *session) setPaused(p *partition, paused bool) {
 		s.fetchWaits.addPaused(-1)
 		s.client.ResumeFetchPartitions(which)
 	}
+}
+
+const (
+	// fetchMemory is what one fetch from each node may take in all, once it is decompressed.
+	fetchMemory = 8 << 20
+
+	// Fetches start this small, and grow with what arrives: a backlog may be compressed far better than the records before it.
+	firstFetchBytes          = 256 << 10
+	firstFetchPartitionBytes = 64 << 10
+	fetchGrowth              = 4
+)
+
+// fetchSizer turns limits on memory into Kafka's limits on a fetch, which count compressed bytes.
+type fetchSizer struct {
+	mu    sync.Mutex
+	nodes map[int32]bool // that have sent records
+
+	// The bytes of all batches as fetched and in memory, and of the largest as fetched. Each call of limits lowers these
+	// by a quarter, so that recent batches count most.
+	compressed, memory, largestBatch int
+}
+
+// OnFetchBatchRead implements [kgo.HookFetchBatchRead].
+func (f *fetchSizer) OnFetchBatchRead(node kgo.BrokerMetadata, _ string, _ int32, batch kgo.FetchBatchMetrics) {
+	const batchHeader = 61 // the bytes of a record batch before its records
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.nodes == nil {
+		f.nodes = map[int32]bool{}
+	}
+	f.nodes[node.NodeID] = true
+	f.compressed += batchHeader + batch.CompressedBytes
+	f.memory += batchHeader + batch.UncompressedBytes + batch.NumRecords*entryOverhead
+	f.largestBatch = max(f.largestBatch, batchHeader+batch.CompressedBytes)
+}
+
+// limits returns the bytes to ask of a node, and of a partition with a buffer of that size.
+func (f *fetchSizer) limits(buffer int) (node, partition int32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.compressed == 0 {
+		return firstFetchBytes, firstFetchPartitionBytes
+	}
+	ratio := float64(f.compressed) / float64(max(f.memory, f.compressed)) // fetched bytes for each byte in memory, at most 1
+	// The nodes share fetchMemory, and a fetch grows to at most fetchGrowth times what has arrived lately.
+	perNode := min(int(ratio*fetchMemory)/len(f.nodes), max(fetchGrowth*f.compressed, firstFetchBytes))
+	// A partition may fill half of its buffer, or of copyBuffer if that is less. But the limit must fit the largest
+	// batch, or each fetch would bring only one batch.
+	perPartition := max(int(ratio*float64(min(buffer, copyBuffer)/2)), f.largestBatch)
+	f.compressed -= f.compressed / 4
+	f.memory -= f.memory / 4
+	f.largestBatch -= f.largestBatch / 4
+	return int32(max(perNode, 1)), int32(max(min(perPartition, perNode), 1))
+}
+
+// A long fetch wait saves requests while a topic is quiet. But a partition that is resumed or newly assigned is not
+// fetched until the request under way has ended. So a session uses a short wait while a partition is paused or the
+// group rebalances, and for a few seconds after that, and otherwise a long one. franz-go takes only one wait, so the
+// connections rewrite that field of each fetch request.
+
+const (
+	// The client is configured with fetchWait. A fetch returns earlier as soon as it has a record.
+	fetchWait     = 200 * time.Millisecond
+	longFetchWait = 1500 * time.Millisecond
+
+	// shortFetchesFor outlasts the rounds of a rebalance.
+	shortFetchesFor = 5 * time.Second
+)
+
+// fetchWaits decides whether fetches may have the long wait.
+type fetchWaits struct {
+	paused    atomic.Int64              // partitions
+	changedAt atomic.Pointer[time.Time] // the last pause, resumption or rebalance
+}
+
+func (w *fetchWaits) noteChange() { w.changedAt.Store(new(time.Now())) }
+
+func (w *fetchWaits) addPaused(n int64) {
+	w.noteChange()
+	w.paused.Add(n)
+}
+
+func (w *fetchWaits) mayBeLong() bool {
+	if w.paused.Load() > 0 {
+		return false
+	}
+	changedAt := w.changedAt.Load()
+	return changedAt != nil && time.Since(*changedAt) > shortFetchesFor
+}
+
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// around wraps dial, so that its connections lengthen the wait of fetch requests when that is allowed.
+func (w *fetchWaits) around(dial dialFunc) dialFunc {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return &longFetchConn{conn, w}, nil
+	}
+}
+
+type longFetchConn struct {
+	net.Conn
+	waits *fetchWaits
+}
+
+func (c *longFetchConn) Write(request []byte) (int, error) {
+	if at, found := findFetchWait(request); found && c.waits.mayBeLong() {
+		request = slices.Clone(request)
+		binary.BigEndian.PutUint32(request[at:], uint32(longFetchWait.Milliseconds()))
+	}
+	return c.Conn.Write(request)
+}
+
+// findFetchWait returns the position of the field MaxWaitMillis, if request is one whole fetch in which that is
+// fetchWait.
+func findFetchWait(request []byte) (at int, found bool) {
+	const (
+		keyAt, versionAt, clientIDLengthAt, clientIDAt = 4, 6, 12, 14 // positions in a request's header
+		firstWithTags, firstWithoutReplicaID           = 12, 15       // versions of Fetch
+	)
+	order := binary.BigEndian
+	// A request begins with the size of its rest, and then its API key.
+	if len(request) < clientIDAt || int(order.Uint32(request)) != len(request)-keyAt || kmsg.Key(order.Uint16(request[keyAt:])) != kmsg.Fetch {
+		return 0, false
+	}
+	version := order.Uint16(request[versionAt:])
+	at = clientIDAt + int(order.Uint16(request[clientIDLengthAt:]))
+	if version >= firstWithTags {
+		at++ // the header's count of tagged fields
+	}
+	if version < firstWithoutReplicaID {
+		at += 4 // ReplicaID
+	}
+	return at, at+4 <= len(request) && int64(order.Uint32(request[at:])) == fetchWait.Milliseconds()
 }

@@ -1,24 +1,26 @@
 package kafka
 
-// Any member may happen to own the partition in which a copy waits. When the copy is due, it should not run at the same
-// time as another record of its key. So it is forwarded to the member that owns its home, the partition of the source
-// topic from which it came. The session finds that member by asking the group's coordinator.
-//
-// Forwarding publishes the copy again, and then settles the record that it was read from (the original) in the ledger.
-// The ledger's count of its deliveries is how crashes are detected.
-
 import (
 	"cmp"
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
+
+// Any member may happen to own the partition in which a copy waits. When the copy is due, it should not run at the same
+// time as another record of its key. So it is forwarded to the member that owns its home, the partition of the source
+// topic from which it came. The session finds that member by asking the group's coordinator.
+//
+// Forwarding publishes the copy again, and then settles the record that it was read from (the original) in the ledger.
+// The ledger's count of its deliveries is how crashes are detected.
 
 const (
 	// headerDeliveries carries the count of deliveries from one ledger to the next, so that forwarding does not erase a
@@ -286,4 +288,281 @@ func (c *forwardedCopy) finish() {
 	} else if slices.Contains(c.from.open, c.entry) { // a truncation of the log drops its entries from the ledger
 		c.from.putBack(c.entry)
 	}
+}
+
+// The zero partitionID as a home means that any member may run the record.
+
+// headerHome has a home as TOPIC/PARTITION, on a copy whose home is not where the record was first read
+// ([HeaderPosition]). The partition may be partitionByKey, which leaves the choice to the partitioner.
+const headerHome = dlqformat.KafkaHomeHeader
+
+func (id partitionID) String() string { return id.topic + "/" + strconv.Itoa(int(id.index)) }
+
+// parsePartition reads the TOPIC/PARTITION at the start of text. Without a number, the index is partitionByKey.
+func parsePartition(text string) partitionID {
+	topic, rest, _ := strings.Cut(text, "/")
+	number, _, _ := strings.Cut(rest, "/")
+	if number == "" { // as for each published record; ParseInt would allocate an error
+		return partitionID{topic, partitionByKey}
+	}
+	index, err := strconv.ParseInt(number, 10, 32)
+	if err != nil {
+		index = partitionByKey
+	}
+	return partitionID{topic, int32(index)}
+}
+
+// homeOf finds the home of a copy that was read from the topic in. If the headers name no partition that exists, the
+// key chooses one. If this member does not read the source topic, the home is returned as the headers have it. The
+// session's lock is held.
+func (s *session) homeOf(raw *kgo.Record, in *consumedTopic) partitionID {
+	kind := in.kind
+	home := partitionID{in.copiesOf, partitionByKey}
+	// The first header that names a suitable source topic wins. HeaderExchange has only the topic.
+	for _, header := range []string{headerHome, HeaderPosition, broker.HeaderExchange} {
+		text, _ := lastHeader(raw.Headers, header)
+		id := parsePartition(string(text))
+		anyTopicSuits := in.copiesOf == groupTopics && id.topic != "" // the group reads a list of topics, which share this one
+		if id.topic == in.copiesOf || anyTopicSuits {
+			home = id
+			break
+		}
+	}
+	partitions := s.topology.consumed.sourcePartitions(home.topic)
+	partitionExists := home.index >= 0 && int(home.index) < partitions
+	if partitions == 0 || partitionExists {
+		return home
+	}
+	key := originalKey(raw, kind)
+	if key == nil {
+		key = append([]byte{}, raw.Key...) // a nil key would get a random partition, and all members must agree
+	}
+	byKey := partitioner(s.broker.conf.Partitioner).ForTopic(home.topic)
+	home.index = int32(byKey.Partition(&kgo.Record{Key: key, Partition: partitionByKey}, partitions))
+	return home
+}
+
+// addRecord buffers a fetched record. For a copy it also notes the home, and wakes the goroutine that forwards copies
+// to the owners of their homes. The session's lock is held.
+func (s *session) addRecord(p *partition, raw *kgo.Record, now time.Time) {
+	e := p.add(raw, s.orderKey(raw, p.kind), now)
+	if e != nil && p.kind != appTopic {
+		e.home = s.homeOf(raw, s.topology.consumed[p.topic])
+		s.forwarder.wake.raise()
+	}
+}
+
+// findHomesAgain recomputes the homes of the waiting copies when the session has got a new source topic. A copy may be
+// from a deleted topic of that name, and name a partition that the new one lacks. The session's lock is held.
+func (s *session) findHomesAgain() {
+	for _, p := range s.assigned.partitions {
+		if p.kind == appTopic {
+			continue
+		}
+		for _, e := range p.waiting {
+			e.home = s.homeOf(e.raw, s.topology.consumed[p.topic])
+		}
+	}
+}
+
+// retryLayout says what the partitions of a retry topic are for:
+//
+//	0              replays
+//	1 to delays    copies that wait, one partition for each delay
+//	the rest       due copies; the last is for partition 0 of the source, the one before it for partition 1, and so on
+//
+// Any copy is valid in any partition. So members that disagree about the layout can only make a copy late.
+type retryLayout struct{ partitions, delays int }
+
+// retryPartitions is the size of a full layout. A source with one partition has one owner, which gets the copies anyway.
+func retryPartitions(delays, sourcePartitions int) int {
+	if sourcePartitions <= 1 {
+		return 1 + delays
+	}
+	return 1 + delays + sourcePartitions
+}
+
+// isDue reports whether a partition is for due copies.
+func (l retryLayout) isDue(partition int32) bool { return int(partition) > l.delays }
+
+// dueFor returns the partition for the due copies of a source partition, if the topic is large enough to have one.
+func (l retryLayout) dueFor(source int32) (partition int32, ok bool) {
+	partition = int32(l.partitions) - 1 - source
+	return partition, l.isDue(partition)
+}
+
+// compare puts those partitions first in which a due copy is least likely to wait behind others: the due partitions
+// from the last one down, then the one for replays, and then the delays from the shortest up.
+func (l retryLayout) compare(a, b int32) int {
+	if l.isDue(a) || l.isDue(b) {
+		return cmp.Compare(b, a)
+	}
+	return cmp.Compare(a, b)
+}
+
+// choose picks one of a member's retry partitions for the due copies of a source partition.
+func (l retryLayout) choose(owned []int32, source int32) int32 {
+	if partition, ok := l.dueFor(source); ok && slices.Contains(owned, partition) {
+		return partition
+	}
+	return slices.MinFunc(owned, l.compare)
+}
+
+// This section decides whether a due copy runs here, or to which retry partition it is forwarded.
+
+// routesMaxAge is how long the coordinator's answer is used. It bounds how long copies go to a former owner, who
+// forwards them again.
+const routesMaxAge = time.Second
+
+// routes is what the group's coordinator last said about the owners of partitions.
+type routes struct {
+	readAt   time.Time
+	owners   map[partitionID]memberInfo // of the other members' partitions
+	assigned int                        // how many partitions of the session's retry topic have an owner
+	refused  bool                       // the question has failed for good, as without a grant
+}
+
+// newRoutes indexes members. self is this member's id, and retry the name of its retry topic.
+func newRoutes(members groupMembers, self, retry string) routes {
+	r := routes{readAt: time.Now(), owners: map[partitionID]memberInfo{}}
+	for _, m := range members {
+		r.assigned += len(m.assigned[retry])
+		if m.id == self { // the session knows its own partitions better
+			continue
+		}
+		for topic, partitions := range m.assigned {
+			for _, index := range partitions {
+				r.owners[partitionID{topic, index}] = m
+			}
+		}
+	}
+	return r
+}
+
+// The session's lock is held in the rest of this section.
+
+// retryLayout says what the partitions of a retry topic are for: replays, one for each retry delay (rung), and the rest
+// for forwarded copies, which are due.
+func (s *session) retryLayout(topic string) retryLayout {
+	return retryLayout{s.topology.consumed[topic].partitions, len(s.sub.Rungs)}
+}
+
+// route is what a member does with a due record.
+type route uint8
+
+const (
+	routeUnknown route = iota // it waits: its home is between two owners or has no reader, or the coordinator must be asked
+	routeHere
+	routeForward
+	routeUnreachable // its home's owner is unknown for good, or has no retry partition; so it runs here
+)
+
+// routeOf decides what to do with the due record e of partition p. With routeForward it also returns where to. It
+// updates forwarder.unreadSince, which times the topics whose copies nobody can take.
+func (s *session) routeOf(p *partition, e *entry, now time.Time) (_ route, to partitionID) {
+	if e.home == (partitionID{}) || e.immovable { // it is no copy, or is too large to be forwarded
+		return routeHere, to
+	}
+	if home := s.assigned.partition(e.home); home != nil {
+		return s.routeAtHome(p, home)
+	}
+	known := s.forwarder.routes
+	if now.Sub(known.readAt) > routesMaxAge {
+		return routeUnknown, to
+	}
+	// A negative index means that the home's partition is not known: this member does not read the topic, and so cannot
+	// hash the key to one. Any reader of the topic can, so use the owner of partition 0.
+	owner, hasOwner := known.owners[partitionID{e.home.topic, max(e.home.index, 0)}]
+	if to, ok := s.retryPartitionOf(owner, e.home); ok { // not ok without an owner
+		delete(s.forwarder.unreadSince, e.home.topic)
+		return routeForward, to
+	}
+	if s.topology.consumed.sourcePartitions(e.home.topic) == 0 { // this member does not read the topic
+		return s.routeUnread(e.home.topic, hasOwner, now)
+	}
+	// The owner cannot be reached now. Wait if a rebalance may change that. One is under way if only some retry
+	// partitions have an owner, or if the coordinator has answered and the home has none.
+	retryPartitionsMoving := known.assigned > 0 && known.assigned < s.retryLayout(s.topology.own[retryTopic].name).partitions
+	betweenOwners := !hasOwner && !known.refused
+	if betweenOwners || retryPartitionsMoving {
+		return routeUnknown, to
+	}
+	return routeUnreachable, to
+}
+
+// routeAtHome routes a copy in partition p whose home this member owns. It runs here, unless the home is being revoked.
+//
+// A replay (a dead letter that an operator has sent back) is an exception. Earlier replays may have been forwarded to
+// this member before a rebalance, and one that ran at once could pass them. So it is forwarded to the same place: the
+// retry partition for the due copies of its home, if this member has that. A source with one partition is exempt, and
+// normally has no such retry partition.
+func (s *session) routeAtHome(p, home *partition) (_ route, to partitionID) {
+	if home.revoking {
+		return routeUnknown, to
+	}
+	isReplay := p.kind == retryTopic && p.index == replayPartition
+	if !isReplay || s.topology.consumed.sourcePartitions(home.topic) == 1 {
+		return routeHere, to
+	}
+	retry := s.topology.own[retryTopic].name
+	due, ok := s.retryLayout(retry).dueFor(home.index)
+	if ok && s.assigned.partition(partitionID{retry, due}) != nil {
+		return routeForward, partitionID{retry, due}
+	}
+	return routeHere, to
+}
+
+// retryPartitionOf finds a retry partition of owner that takes copies for home. A group has one retry topic for each
+// source topic that it reads by itself, and one for all that it reads by a list or a pattern. During a deploy that
+// changes from one form to the other, owner may read only one of the two. This session's own retry topic is preferred.
+func (s *session) retryPartitionOf(owner memberInfo, home partitionID) (to partitionID, ok bool) {
+	owned := owner.assigned[s.topology.own[retryTopic].name]
+	if len(owned) > 0 && (s.topology.isMultiTopic() || home.topic == s.topology.topic) { // its own serves home
+		retry := s.topology.own[retryTopic].name
+		return partitionID{retry, s.retryLayout(retry).choose(owned, max(home.index, 0))}, true // an unknown index is 0
+	}
+	for name, owned := range owner.assigned {
+		topic := s.topology.consumed[name]
+		if len(owned) == 0 || topic == nil || topic.kind != retryTopic {
+			continue
+		}
+		if topic.copiesOf == groupTopics || topic.copiesOf == home.topic { // it serves the whole list, or this topic
+			return partitionID{name, s.retryLayout(name).choose(owned, max(home.index, 0))}, true
+		}
+	}
+	return to, false
+}
+
+// routeUnread routes a copy from a topic that this member does not read, when no other member can take it. The copy may
+// be for another handler, so it waits for a member that reads the topic: as long as a hold (the wait for a dependency
+// that is down), and at least outageTimeout. Then it goes to the parked topic, for a person, or it would wait unseen
+// for ever.
+func (s *session) routeUnread(topic string, hasOwner bool, now time.Time) (_ route, to partitionID) {
+	// If the queue's list or pattern includes the topic and nobody reads it, it has been deleted. Waiting would not
+	// help.
+	if s.selects(topic) && !hasOwner {
+		return routeHere, to
+	}
+	since, waiting := s.forwarder.unreadSince[topic]
+	if !waiting {
+		s.forwarder.unreadSince[topic] = now
+	}
+	if !waiting || now.Sub(since) < max(s.sub.Hold, s.outageTimeout()) {
+		return routeUnknown, to
+	}
+	// The parked topic is that of */GROUP, the queue of all topics that the group reads. It has one partition.
+	return routeForward, partitionID{s.broker.names.topic(s.topology.wholeGroup(), parkedTopic), 0}
+}
+
+// runsHere reports whether this member may deliver a due record. If the record's route is any but routeHere, it wakes
+// the forwarder, which moves it, asks for its owner, or warns.
+func (s *session) runsHere(p *partition, e *entry, now time.Time) bool {
+	r, _ := s.routeOf(p, e, now)
+	if r == routeUnreachable {
+		s.forwarder.unreachableHome = e.home
+	}
+	if r != routeHere {
+		s.forwarder.wake.raise()
+	}
+	return r == routeHere || r == routeUnreachable
 }

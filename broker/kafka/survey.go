@@ -1,21 +1,30 @@
 package kafka
 
-// A survey is the status report from which holdfast doctor works. It has facts about each queue, which is a consumer
-// group on a topic (TOPIC/GROUP), or a dead-letter topic. A fact that cannot be found out, as for a missing grant, does
-// not fail the survey: queueSurvey.known lists it as unknown. If the backlog cannot be counted, that queue gets an
-// error.
-
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
+
+// A survey is the status report from which holdfast doctor works. It has facts about each queue, which is a consumer
+// group on a topic (TOPIC/GROUP), or a dead-letter topic. A fact that cannot be found out, as for a missing grant, does
+// not fail the survey: queueSurvey.known lists it as unknown. If the backlog cannot be counted, that queue gets an
+// error.
 
 // surveyConcurrency is how many queues are examined at once. A cluster may have hundreds.
 const surveyConcurrency = 8
@@ -173,4 +182,404 @@ func (s *queueSurvey) examineReplicas(info topicInfo) {
 			return
 		}
 	}
+}
+
+// This part of a survey finds stuck partitions. A partition's head is the first record that its group has not settled.
+// A head that is old although the group has members is late. The survey watches late heads for a few seconds, and
+// reports those that the group does not commit past as stuck, or as only standing if they are younger than stallAge.
+
+const (
+	// surveyWatchTime is how long the heads are watched: a little more than the default of auto.commit.interval.ms.
+	surveyWatchTime = 6 * time.Second
+
+	// surveyTimeReserve is what the watch leaves of the caller's time, so that the rest of the survey is not lost.
+	surveyTimeReserve = 1500 * time.Millisecond
+)
+
+var errNoTimeToWatch = errors.New("there was no time to watch the offsets")
+
+// examineHeads reads the head of each partition, notes the age of the oldest in s.Oldest, and collects the late ones.
+func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
+	for _, p := range logs {
+		// p.gone, the offsets that headOf skips, also has the records that members are working on. A head may be one of
+		// those, so skip only the offsets below the lowest that is unsettled in the group's ledger, its record of
+		// progress.
+		unsettled := *p
+		unsettled.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
+		head, err := s.broker.logs.headOf(ctx, &unsettled)
+		if err != nil {
+			return err
+		}
+		if s.isLate(head) {
+			s.late = append(s.late, head)
+			if !s.hasCommitIn(head.partitionID) {
+				continue // the members may have started after this record, so its age says nothing
+			}
+		}
+		if s.OtherClient && head.age > s.Oldest {
+			s.Next = s.describeHead(head) // the oldest head, for people
+		}
+		s.Oldest = max(s.Oldest, head.age)
+	}
+	return nil
+}
+
+// headOf returns the first record of logs whose offset is not in partitionLog.gone, or zero.
+func (l logReader) headOf(ctx context.Context, logs ...*partitionLog) (head partitionHead, err error) {
+	// Take only the iterator's first result: returning false ends it.
+	l.waitingIn(ctx, logs...)(func(r waitingRecord, failed error) bool {
+		if err = failed; err == nil {
+			head = r.asHead()
+		}
+		return false
+	})
+	return head, err
+}
+
+// isLate reports whether the group has members, and head is old enough to be watched: older than a healthy batch can
+// take (stallAge). If they use another client than Holdfast, which may never give up on a record, it is enough that a
+// commit is overdue (commitAge).
+func (s *queueSurvey) isLate(head partitionHead) bool {
+	limit := stallAge
+	if s.OtherClient {
+		limit = commitAge
+	}
+	return s.Consumers > 0 && head.age > limit
+}
+
+func (s *queueSurvey) hasCommitIn(id partitionID) bool {
+	_, committed := s.group.commits.Lookup(id.topic, id.index)
+	return committed
+}
+
+// watchLateQueues watches the groups that have late records, all at once, and adds what it sees to their surveys.
+func (b *Broker) watchLateQueues(ctx context.Context, surveys []*queueSurvey) {
+	if deadline, has := ctx.Deadline(); has {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-surveyTimeReserve))
+		defer cancel()
+	}
+	late := slices.DeleteFunc(slices.Clone(surveys), func(s *queueSurvey) bool { return len(s.late) == 0 })
+	watches := make([]*groupWatch, len(late))
+	for i, s := range late {
+		slices.SortStableFunc(s.late, func(a, b partitionHead) int { return cmp.Compare(b.age, a.age) })
+		watches[i] = newGroupWatch(s.group.group, s.members, s.late)
+	}
+	b.cluster.watchGroups(ctx, surveyWatchTime, watches...)
+	for i, w := range watches {
+		if w.err != nil && ctx.Err() != nil {
+			w.err = whyTimeRanOut(w)
+		}
+		late[i].reportWatch(w)
+	}
+}
+
+// whyTimeRanOut tells a broker that has fallen silent from a watch that began too late.
+func whyTimeRanOut(w *groupWatch) error {
+	const longestUsualAnswer = 2 * time.Second
+	if silence := w.took - w.answered; silence > longestUsualAnswer {
+		return fmt.Errorf("the broker stopped answering during the watch, and was silent for %v", silence.Round(time.Second))
+	}
+	return errNoTimeToWatch
+}
+
+// reportWatch notes how many members left and joined during the watch. It sorts the heads that the group has not
+// committed past (w.standing) into stuck, standing and, where the partition has no commit, unknown.
+func (s *queueSurvey) reportWatch(w *groupWatch) {
+	s.Watched = w.took
+	s.Left = w.left
+	s.Joined = w.joined
+	if !s.known("stuck partitions", w.err) {
+		s.Unwatched = true
+		return
+	}
+	var uncommitted []partitionHead
+	for _, head := range w.standing {
+		switch {
+		case !s.hasCommitIn(head.partitionID):
+			uncommitted = append(uncommitted, head)
+		case w.hasStalled(head):
+			s.Stuck = append(s.Stuck, s.describeHead(head)+s.describeOwner(head.partitionID))
+		default:
+			s.Standing = append(s.Standing, s.describeHead(head))
+		}
+	}
+	if len(uncommitted) > 0 {
+		s.Unknown = append(s.Unknown, fmt.Sprintf("whether old records wait in %s: the group has no offset there, and may have started at the latest record. "+
+			"Or it does not finish its first batch: %s. To watch longer: holdfast park --dry-run --observe 2m %s",
+			textfmt.Count(len(uncommitted), "partition"), s.describeHead(uncommitted[0]), textfmt.ShellOperands(s.Queue)))
+	}
+}
+
+func (s *queueSurvey) describeHead(head partitionHead) string {
+	name := s.namePartition(head.partitionID)
+	if !s.hasCommitIn(head.partitionID) {
+		return fmt.Sprintf("%s has no commit, and its first record, at offset %d, is %s old", name, head.offset, textfmt.Age(head.age))
+	}
+	return fmt.Sprintf("%s stays at offset %d, whose record is %s old", name, head.offset, textfmt.Age(head.age))
+}
+
+func (s *queueSurvey) describeOwner(id partitionID) string {
+	if owner := s.members.ownerOf(id); owner != "" {
+		return "; its owner is " + owner
+	}
+	return ""
+}
+
+// namePartition names a partition for people. It leaves out the topic if that is the one in the queue's name.
+func (s *queueSurvey) namePartition(id partitionID) string {
+	if id.topic != s.group.topic {
+		return fmt.Sprintf("partition %d of topic %s", id.index, id.topic)
+	}
+	return fmt.Sprintf("partition %d", id.index)
+}
+
+// This part of a survey finds the topic settings that can lose records. It covers a group's source topics, its
+// dead-letter topics, and the driver's own retry, hold and parked topics, which keep copies of failed records. s.known
+// lists what could not be found out, and reports whether there was no error.
+
+// retention is the rules by which a topic loses records. Zero is no limit.
+type retention struct {
+	age       time.Duration
+	bytes     int64 // of each partition
+	compacted bool
+}
+
+// retentionOf reads a topic's settings. Its limits of age and size apply only if cleanup.policy includes "delete".
+func retentionOf(settings map[string]string) (r retention) {
+	r.compacted = strings.Contains(settings[settingCleanup], "compact")
+	if !strings.Contains(settings[settingCleanup], "delete") {
+		return r
+	}
+	// -1 is no limit, and so is a time that a Duration cannot hold.
+	if ms := numberIn(settings, settingRetention); ms >= 0 && ms < math.MaxInt64/int64(time.Millisecond) {
+		r.age = time.Duration(max(ms, 1)) * time.Millisecond // at least 1, because 0 means no limit here
+	}
+	if bytes := numberIn(settings, settingRetentionBytes); bytes >= 0 {
+		r.bytes = max(bytes, 1)
+	}
+	return r
+}
+
+// numberIn returns -1 for a setting that is missing.
+func numberIn(settings map[string]string, name string) int64 {
+	n, err := strconv.ParseInt(settings[name], 10, 64)
+	if err != nil {
+		return -1
+	}
+	return n
+}
+
+// bounds describes each limit, with the command that lifts it.
+func (r retention) bounds(topic string) (all []string) {
+	if r.age > 0 {
+		all = append(all, fmt.Sprintf("topic %s deletes records after %s. To stop that: %s", topic, textfmt.Age(r.age), alterCommand(topic, settingRetention, "-1")))
+	}
+	if r.bytes > 0 {
+		all = append(all, fmt.Sprintf("topic %s deletes records beyond %d bytes. To stop that: %s", topic, r.bytes, alterCommand(topic, settingRetentionBytes, "-1")))
+	}
+	return all
+}
+
+// limits names the settings by which a topic deletes old records.
+func (r retention) limits(topic string) (all []string) {
+	if r.age > 0 {
+		all = append(all, fmt.Sprintf("topic %s deletes records after %s (%s)", topic, textfmt.Age(r.age), settingRetention))
+	}
+	if r.bytes > 0 {
+		all = append(all, fmt.Sprintf("topic %s deletes records beyond %d bytes (%s)", topic, r.bytes, settingRetentionBytes))
+	}
+	return all
+}
+
+// settingsOf returns no settings if it may not read them.
+func (s *queueSurvey) settingsOf(ctx context.Context, topic string) map[string]string {
+	settings, err := s.broker.cluster.topicSettings(ctx, topic)
+	s.known("retention, which needs DescribeConfigs", err)
+	return settings
+}
+
+// examineRetention notes the shortest retention time. It reports as risks the records that retention has deleted before
+// the group committed them, and a backlog above three quarters of retention.bytes.
+func (s *queueSurvey) examineRetention(ctx context.Context, topic string, logs []*partitionLog) {
+	keeps := retentionOf(s.settingsOf(ctx, topic))
+	if keeps.age > 0 && (s.Retention == 0 || keeps.age < s.Retention) {
+		s.Retention = keeps.age
+	}
+	unnamedLimits := keeps.limits(topic)
+	if slices.ContainsFunc(logs, func(p *partitionLog) bool { return p.from > 0 }) {
+		s.PastLimits = append(s.PastLimits, unnamedLimits...)
+	}
+	sizes := map[int32]int64{}
+	if keeps.bytes > 0 && s.Ready > 0 {
+		sizes = s.partitionSizes(ctx, logs)
+	}
+	for _, p := range logs {
+		name := s.namePartition(partitionID{p.topic, p.partition})
+		// The partition now has the offsets from p.from up to p.to, so a commit below p.from means deleted records. A
+		// gap of one offset is ignored, because it may be just the marker of a transaction.
+		if commit, ok := s.group.commits.Lookup(p.topic, p.partition); ok && commit.At >= 0 && commit.At < p.from-1 {
+			loss := fmt.Sprintf("offsets %d to %d of %s were deleted before the group committed them", commit.At, p.from-1, name)
+			s.Risks = append(s.Risks, strings.Join(append([]string{loss}, unnamedLimits...), "; "))
+			unnamedLimits = nil // once is enough for all partitions
+		}
+		// Estimate the backlog from the average size of a record. Without sizes it is 0, and no risk is reported.
+		bytesPerOffset := sizes[p.partition] / max(p.to-p.from, 1)
+		// p.gone has the offsets that are finished or removed and, if the group has members, those that are delivered
+		// but unsettled. Those that are missing from it still wait.
+		waitingOffsets := p.gone.missing(p.offsetRange)
+		if lag := bytesPerOffset * waitingOffsets; lag > keeps.bytes/4*3 {
+			s.Risks = append(s.Risks, fmt.Sprintf("about %d bytes wait in %s, and retention.bytes is %d", lag, name, keeps.bytes))
+		}
+	}
+}
+
+// partitionSizes returns the bytes of each partition's largest replica.
+func (s *queueSurvey) partitionSizes(ctx context.Context, logs []*partitionLog) map[int32]int64 {
+	ctx, cancel := s.broker.cluster.callContext(ctx)
+	defer cancel()
+	var wanted kadm.TopicsSet
+	for _, p := range logs {
+		wanted.Add(p.topic, p.partition)
+	}
+	dirs, err := s.broker.cluster.admin.DescribeAllLogDirs(ctx, wanted)
+	s.known("the size of the backlog, which needs Describe on the cluster", err)
+	sizes := map[int32]int64{}
+	for _, node := range dirs {
+		node.EachPartition(func(p kadm.DescribedLogDirPartition) { sizes[p.Partition] = max(sizes[p.Partition], p.Size) })
+	}
+	return sizes
+}
+
+// examineDeadLetters notes the ways in which a dead-letter topic loses records.
+func (s *queueSurvey) examineDeadLetters(ctx context.Context, topic string) {
+	if drained, _ := s.broker.Drained(ctx, topic); drained { // Holdfast moves them into a database long before they expire
+		return
+	}
+	keeps := retentionOf(s.settingsOf(ctx, topic))
+	s.DeadBounds = append(s.DeadBounds, keeps.bounds(topic)...)
+	if keeps.compacted {
+		s.DeadBounds = append(s.DeadBounds, "topic "+topic+" is compacted, and keeps only the last dead letter of each key")
+	}
+}
+
+// examineOwnTopics checks the settings of the driver's topics, and counts their records. ParkedBounds and ParkedErr get
+// the problems of all three topics. DetourRetention gets the retention time of the retry topic.
+func (s *queueSurvey) examineOwnTopics(ctx context.Context) {
+	for _, kind := range ownKinds {
+		info, err := s.broker.cluster.describeTopic(ctx, s.broker.names.topic(s.group.source, kind))
+		if errors.Is(err, broker.ErrMissing) || !s.known("the "+string(kind)+" topic", err) {
+			continue
+		}
+		s.examineReplicas(info)
+		settings := s.settingsOf(ctx, info.name)
+		s.ParkedBounds = append(s.ParkedBounds, retentionOf(settings).bounds(info.name)...)
+		s.ParkedBounds = append(s.ParkedBounds, s.needs.weaknesses(info, settings)...)
+		// A copy is larger than its original, so the topic's limit must be above the source's, up to maxRecord.
+		if has, source := numberIn(settings, settingMaxBytes), int64(s.needs.maxBytes); has >= 0 && has <= source && has < maxRecord {
+			s.ParkedErr = errors.Join(s.ParkedErr, fmt.Errorf("%w: topic %s has no room for the largest records of its source. To make room: %s",
+				broker.ErrMismatch, info.name, alterCommand(info.name, settingMaxBytes, fmt.Sprint(min(source+copyHeadroom, maxRecord)))))
+		}
+		if kind == retryTopic {
+			s.DetourRetention = retentionOf(settings).age
+		}
+		if kind != parkedTopic {
+			s.known("copies that wait", s.countCopies(ctx, info.name))
+		} else {
+			s.ParkedRetention = retentionOf(settings).age
+			s.known("parked records", s.countParked(ctx, info.name))
+		}
+	}
+}
+
+// countParked notes how many records wait in the parked topic, and the age of the first that headOf finds.
+func (s *queueSurvey) countParked(ctx context.Context, topic string) error {
+	q, err := s.broker.backlogOf(ctx, topic)
+	if err != nil {
+		return err
+	}
+	if s.Parked, _, err = s.broker.logs.countWaiting(ctx, q.logs); err != nil {
+		return err
+	}
+	head, err := s.broker.logs.headOf(ctx, q.logs...)
+	s.ParkedOldest = head.age
+	return err
+}
+
+// countCopies adds the copies that wait in a retry or hold topic to s.Copies, except in the partitions that s.Ready
+// counts.
+func (s *queueSurvey) countCopies(ctx context.Context, topic string) error {
+	q, err := s.broker.backlogOf(ctx, topic)
+	if err != nil {
+		return err
+	}
+	q.group = s.group // for applyLedger, which leaves out the copies that the group has settled
+	// Both fields say that no member reads the retry topic. backlogOf has set abandoned, but applyLedger reads the
+	// other.
+	q.noRetryReader = q.abandoned
+	for _, p := range q.logs {
+		if p.kind == retryTopic {
+			q.applyLedger(p)
+		}
+		if !slices.ContainsFunc(s.ready, func(ready *partitionLog) bool { return ready.logID == p.logID }) {
+			s.Copies += int(p.gone.missing(p.offsetRange))
+		}
+	}
+	return nil
+}
+
+// The settings of a share group.
+const (
+	settingDeliveryLimit   = "share.delivery.count.limit"
+	settingDeadLetterTopic = "errors.deadletterqueue.topic.name"
+	settingCopyRecord      = "errors.deadletterqueue.copy.record.enable"
+
+	defaultDeliveryLimit = 5
+)
+
+// examineShareGroup finds out, for the status report, what becomes of the records that a share group rejects. None of
+// them can block a partition. It notes the delivery limit, the dead-letter topic (s.Dead), and the ways in which that
+// topic loses records (s.DeadBounds).
+func (s *queueSurvey) examineShareGroup(ctx context.Context) {
+	s.examineRetention(ctx, s.group.topic, nil)
+	settings, err := s.broker.cluster.groupSettings(ctx, s.group.group)
+	if !s.known("the share group's dead-letter topic, which needs DescribeConfigs on the group", err) {
+		return
+	}
+	s.NativeLimit = defaultDeliveryLimit
+	if limit := numberIn(settings, settingDeliveryLimit); limit > 0 {
+		s.NativeLimit = int(limit)
+	}
+	s.Dead = settings[settingDeadLetterTopic]
+	if s.Dead == "" {
+		s.DeadErr = fmt.Errorf("share group %q has no dead-letter topic, so it also drops each record that it rejects. "+
+			"From Kafka 4.4 on, set %s and %s=true on the group", s.group.group, settingDeadLetterTopic, settingCopyRecord)
+		return
+	}
+	if settings[settingCopyRecord] != "true" {
+		s.DeadBounds = append(s.DeadBounds, fmt.Sprintf("the dead letters in topic %s only point to their records, and cannot be replayed. Set %s=true on the group", s.Dead, settingCopyRecord))
+	}
+	s.examineDeadLetters(ctx, s.Dead)
+}
+
+func (c *cluster) groupSettings(ctx context.Context, group string) (map[string]string, error) {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	what := fmt.Sprintf("read the settings of group %.100q", group)
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}}
+	resp, err := req.RequestWith(ctx, c.client)
+	if err != nil {
+		return nil, classify(what, err)
+	}
+	settings := map[string]string{}
+	for _, resource := range resp.Resources {
+		err = kerr.ErrorForCode(resource.ErrorCode)
+		for _, setting := range resource.Configs {
+			if setting.Value != nil {
+				settings[setting.Name] = *setting.Value
+			}
+		}
+	}
+	return settings, classify(what, err)
 }

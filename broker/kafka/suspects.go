@@ -1,19 +1,27 @@
 package kafka
 
-// A group that uses another client can be blocked by one record on which it always fails. holdfast park lets a person
-// move that record to a parked topic, and commit past it. To find the suspects for that, the driver watches the head of
-// each partition, its first uncommitted record, to see whether the group gets past it.
-
 import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
+
+// A group that uses another client can be blocked by one record on which it always fails. holdfast park lets a person
+// move that record to a parked topic, and commit past it. To find the suspects for that, the driver watches the head of
+// each partition, its first uncommitted record, to see whether the group gets past it.
 
 // FindSuspects names the records at which another client's group stands, for holdfast park. It chooses none unless
 // search has a person's selection: a commit can lag behind its consumer, so only the service's log says which record
@@ -248,4 +256,224 @@ func (s *suspectSearch) describeStandstill() string {
 		subject = fmt.Sprintf("partition %d has", s.records[s.found.Messages[0].ID].Partition)
 	}
 	return subject + " not moved on in " + textfmt.Age(s.Observe)
+}
+
+// This section finds the records that a person has selected. Parking a record commits past it. So the uncommitted
+// records before it in its partition are displaced: they must be parked too, or they would be skipped.
+
+// positionPatterns match a record's position as [TOPIC-]PARTITION@OFFSET, like a suspect's id, or as
+// TOPIC/PARTITION/OFFSET[@TIMESTAMP], like the message id that holdfast peek prints. The limits on digits make the
+// partition fit an int32, and the offset an int64.
+var positionPatterns = []*regexp.Regexp{
+	regexp.MustCompile(`^(?:([\w.-]+)-)?(\d{1,9})@(\d{1,18})$`),
+	regexp.MustCompile(`^([\w.-]+)/(\d{1,9})/(\d{1,18})(?:@\d+)?$`),
+}
+
+type recordPosition struct {
+	partitionID
+	offset int64
+}
+
+// parsePosition reads the position in an id. It returns false for an id that names no position in the topics of this
+// queue, such as a producer's own.
+func (s *suspectSearch) parsePosition(id string) (recordPosition, bool) {
+	for _, pattern := range positionPatterns {
+		if parts := pattern.FindStringSubmatch(id); parts != nil {
+			partition, _ := strconv.ParseInt(parts[2], 10, 32) // the pattern has checked both
+			offset, _ := strconv.ParseInt(parts[3], 10, 64)
+			topic := cmp.Or(parts[1], s.group.topic)
+			return recordPosition{partitionID{topic, int32(partition)}, offset}, topic == s.group.topic || topic == s.group.replayTopic()
+		}
+	}
+	return recordPosition{}, false
+}
+
+// idsOf returns the ways to name r by its position.
+func (s *suspectSearch) idsOf(r waitingRecord) []string {
+	ids := []string{suspectID(r), positionOf(r.Record), fmt.Sprintf("%s/%d/%d", r.Topic, r.Partition, r.Offset)}
+	if r.Topic == s.group.topic {
+		ids = append(ids, fmt.Sprintf("%d@%d", r.Partition, r.Offset))
+	}
+	return ids
+}
+
+// recordSelection applies a person's selection. It reads the partitions in the same order as holdfast peek, so that
+// both number the records alike.
+type recordSelection struct {
+	*suspectSearch
+	picker   *queues.Picker // its Wanted has the ids that are not found yet
+	position int            // the number of the next record, or queues.NoPosition once some were left out
+}
+
+// findSelected adds the selected records to s.found, and lists the ids that match none in s.found.Missing. An id that
+// names a partition which its topic lacks is an error.
+func (s *suspectSearch) findSelected(ctx context.Context) error {
+	s.IDs = slices.Compact(slices.Sorted(slices.Values(s.IDs)))
+	selection := &recordSelection{suspectSearch: s, picker: s.NewPicker()}
+	for _, id := range selection.picker.Wanted {
+		at, known := s.parsePosition(id)
+		if known && !slices.ContainsFunc(s.logs, func(p *partitionLog) bool { return at.partitionID == partitionID{p.topic, p.partition} }) {
+			return fmt.Errorf("%w: kafka: queue %s has no partition %d of topic %.100q", broker.ErrConfig, s.Queue, at.index, at.topic)
+		}
+	}
+	for _, p := range s.logs {
+		if err := selection.searchPartition(ctx, *p); err != nil {
+			return err
+		}
+	}
+	s.found.Missing = selection.picker.Wanted
+	return nil
+}
+
+// lastWanted returns the highest offset of p that an id names, or -1. anywhere is true if the selection is not only by
+// position, so that any record may match.
+func (s *recordSelection) lastWanted(p *partitionLog) (last int64, anywhere bool) {
+	last = -1
+	anywhere = len(s.picker.Wanted) == 0 && !s.picker.Done() // a selection without ids
+	for _, id := range s.picker.Wanted {
+		at, known := s.parsePosition(id)
+		anywhere = anywhere || !known
+		if known && at.partitionID == (partitionID{p.topic, p.partition}) && at.offset < p.to {
+			last = max(last, at.offset)
+		}
+	}
+	return last, anywhere
+}
+
+// searchPartition adds the selected records of p to the result, with those that they displace.
+func (s *recordSelection) searchPartition(ctx context.Context, p partitionLog) error {
+	last, anywhere := s.lastWanted(&p)
+	// Read no further than the last record that an id names. If none names one here, last is -1 and nothing is read.
+	if !anywhere {
+		p.to = last + 1 // p is a copy
+	}
+	var passed []waitingRecord           // since the last selected record
+	displacement := queues.BeforeCulprit // why a displaced record is parked: it lies before the first selected one, or behind it
+	read := 0
+	for r, err := range s.broker.logs.waitingIn(ctx, &p) {
+		if err != nil || s.picker.Done() {
+			return err
+		}
+		if read == queues.MaxSelected {
+			return s.giveUp(r, last)
+		}
+		read++
+		if !s.pick(r) {
+			passed = append(passed, r)
+			continue
+		}
+		for _, earlier := range passed { // a commit passes them too
+			displaced := queues.Suspect{Chosen: true, Displaced: displacement, DisplacedError: displacement.At(earlier.Partition, earlier.Offset)}
+			s.found.Messages = append(s.found.Messages, s.suspect(earlier, displaced))
+		}
+		s.found.Messages = append(s.found.Messages, s.suspect(r, queues.Suspect{Chosen: true}))
+		passed = nil
+		displacement = queues.BehindCulprit
+	}
+	return nil
+}
+
+// pick numbers r, and reports whether it is selected.
+func (s *recordSelection) pick(r waitingRecord) bool {
+	m := r.stored(s.Queue)
+	m.Position = s.position
+	if s.position != queues.NoPosition {
+		s.position++
+	}
+	return s.picker.Pick(m, s.idsOf(r)...)
+}
+
+// giveUp ends the search of a partition at r, after too many records. That is an error if an id names r or a later
+// record.
+func (s *recordSelection) giveUp(r waitingRecord, lastWanted int64) error {
+	if lastWanted >= r.Offset {
+		return fmt.Errorf("%w: kafka: more than %d uncommitted records come before offset %d, and each would be parked too", broker.ErrConfig, queues.MaxSelected, lastWanted)
+	}
+	s.addCaveat("only the first %d uncommitted records of %s-%d were read", queues.MaxSelected, r.Topic, r.Partition)
+	// The unread records were not counted, so those of later partitions cannot be numbered.
+	s.position = queues.NoPosition
+	return nil
+}
+
+// This section parks the chosen records: it copies them to the queue's parked topic, and then commits past them for the
+// stopped group.
+
+// rejoinWait is how long a commit waits for a consumer that has come back during the copies.
+const rejoinWait = 2 * time.Minute
+
+// recordParker parks the chosen records. In each partition they follow the group's commit without a gap.
+type recordParker struct {
+	broker  *Broker
+	group   sourceInfo
+	chosen  []queues.Suspect
+	records map[string]waitingRecord
+}
+
+func (p *recordParker) isGroupEmpty(ctx context.Context) (bool, error) {
+	members, err := p.broker.cluster.describeMembers(ctx, p.group.group)
+	return len(members) == 0, err
+}
+
+// prepareTopic creates and checks the parked topic. It makes no retry topic, because replays would then go there, and
+// the group's client does not read it.
+func (p *recordParker) prepareTopic(ctx context.Context, mode changeMode) error {
+	s := &queueSetup{broker: p.broker, mode: mode, needs: p.broker.cluster.needsOf(ctx, p.group)}
+	spec := p.broker.names.ownTopics(p.group.source, s.needs, 0)[slices.Index(ownKinds, parkedTopic)] // the number of delays matters only for a retry topic
+	infos, err := s.ensureTopics(ctx, []topicSpec{spec})
+	if err != nil || infos[0].err != nil { // a missing topic was only validated
+		return err
+	}
+	s.own = map[topicKind]topicInfo{parkedTopic: infos[0]}
+	return cmp.Or(infos[0].checkGranted(kmsg.ACLOperationWrite), s.checkSettings(ctx, parkedTopic, spec))
+}
+
+// park copies the records, with the failure headers from captureOf, and commits past them. It returns how many it has
+// parked.
+func (p *recordParker) park(ctx context.Context, captureOf func(queues.Suspect) *broker.Capture) (int, error) {
+	if err := p.prepareTopic(ctx, forReal); err != nil {
+		return 0, err
+	}
+	var copies []*kgo.Record
+	var next kadm.Offsets
+	for _, m := range p.chosen {
+		r := p.records[m.ID]
+		// The copy goes to the parked topic's only partition, without a delay.
+		failed := readRecord(r.Record, appTopic).withCapture(captureOf(m))
+		out := failed.wrapped(p.broker.names.topic(p.group.source, parkedTopic), 0, 0)
+		out.Key = []byte(positionOf(r.Record)) // a second try replaces the copy of one that was killed
+		copies = append(copies, out)
+		next.AddOffset(r.Topic, r.Partition, r.Offset+1, noLeaderEpoch)
+	}
+	if err := p.broker.producer.sendAll(copies); err != nil {
+		return 0, err
+	}
+	err := p.commit(ctx, next)
+	for began := time.Now(); groupHasMembers(err) && time.Since(began) < rejoinWait && wait.Sleep(ctx, 100*time.Millisecond); {
+		err = p.commit(ctx, next)
+	}
+	if err != nil {
+		return 0, classify(fmt.Sprintf("the copies are parked, but group %q may not be past them. Stop its consumers, and look again", p.group.group), err)
+	}
+	return len(copies), nil
+}
+
+// commit sets the group's offsets to next, unless they have moved back, or beyond next, since the search. It evicts
+// nobody: Kafka refuses it while the group has members.
+func (p *recordParker) commit(ctx context.Context, next kadm.Offsets) error {
+	c := p.broker.cluster
+	commits, err := c.groupOffsets(ctx, p.group.group)
+	if err != nil {
+		return err
+	}
+	for _, o := range next.Sorted() {
+		before, _ := p.group.commits.Lookup(o.Topic, o.Partition)
+		now, _ := commits.Lookup(o.Topic, o.Partition)
+		if now.At < before.At || now.At > o.At {
+			return fmt.Errorf("%w: partition %d has moved to offset %d meanwhile", broker.ErrDetached, o.Partition, now.At)
+		}
+	}
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	results, err := c.admin.CommitOffsets(ctx, p.group.group, next)
+	return cmp.Or(err, results.Error())
 }

@@ -1,11 +1,5 @@
 package jetstream
 
-// If the copies of a replay go to a user's stream that is at a limit, the server either refuses them (DiscardNew), or
-// deletes old messages to make room (DiscardOld). This file tells the replay about those limits beforehand.
-//
-// Deleting an old message does harm if it is still "needed": a consumer has not acknowledged it, or it has failed. A
-// stream with LimitsPolicy also keeps acknowledged messages, which are not needed. The other policies remove those.
-
 import (
 	"bytes"
 	"context"
@@ -19,9 +13,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
+
+// If the copies of a replay go to a user's stream that is at a limit, the server either refuses them (DiscardNew), or
+// deletes old messages to make room (DiscardOld). This file tells the replay about those limits beforehand.
+//
+// Deleting an old message does harm if it is still "needed": a consumer has not acknowledged it, or it has failed. A
+// stream with LimitsPolicy also keeps acknowledged messages, which are not needed. The other policies remove those.
 
 const (
 	// copyOverhead covers the headers that a replay adds, and what a stream counts for each record.
@@ -315,4 +316,137 @@ func (x *accountIndex) firstAdvised(ctx context.Context, consumer *jetstream.Con
 		}
 	}
 	return first, nil
+}
+
+// A stream rejects a copy that is too large, and with discard=new one for which it has no room. That loses nothing, but
+// a dry run should foresee it. A [queues.Headroom] describes a limit that the copies may reach, and leads to a warning.
+
+// addSizeLimit compares the copy of m with max_msg_size, which counts headers too, and notes in facts if it is too
+// large. A replay adds some headers that are not known yet, so a copy just below the limit gets a warning.
+func addSizeLimit(cfg jetstream.StreamConfig, m *broker.Stored, target broker.Target, facts *queues.Message) {
+	if cfg.MaxMsgSize <= 0 {
+		return
+	}
+	original := &jetstream.RawStreamMsg{Header: encodeHeaders(m.Message), Data: m.Message.Body}
+	fresh := copyForAction(m, original, broker.Action{Target: target, Fresh: true})
+	least := int64(headersSize(fresh.Header)+len(fresh.Data)) + facts.Growth // Growth is what an operator's edit adds
+	limit := fmt.Sprint(cfg.MaxMsgSize, " bytes in one message, with its headers")
+	switch {
+	case least > int64(cfg.MaxMsgSize):
+		facts.Oversized = fmt.Sprintf("stream %s takes no more than %s, and the copy has at least %d. Raise that limit: nats stream edit %s",
+			cfg.Name, limit, least, textfmt.ShellWord(cfg.Name))
+	case least+copyOverhead > int64(cfg.MaxMsgSize):
+		facts.Headrooms = append(facts.Headrooms, queues.Headroom{Queue: "stream " + cfg.Name, Limit: limit})
+	}
+}
+
+// addHeadrooms notes in facts how many copies of that size fit into the stream as it was before the replay. More may
+// fit, because a service or the removal of an original can make room meanwhile.
+func (i *copyInspector) addHeadrooms(ctx context.Context, cfg jetstream.StreamConfig, size int64, facts *queues.Message) error {
+	limitsLength := cfg.MaxMsgs > 0 && !onlyGrows(cfg) // rejectingLimit covers a stream that only grows
+	hasLimit := limitsLength || cfg.MaxBytes > 0
+	if cfg.Discard != jetstream.DiscardNew || !hasLimit {
+		return nil
+	}
+	if _, known := i.before[cfg.Name]; !known {
+		stream, err := i.conn.stream(ctx, cfg.Name)
+		if err != nil {
+			return err
+		}
+		i.before[cfg.Name] = stream.CachedInfo().State
+	}
+	state := i.before[cfg.Name]
+	add := func(maximum int64, used uint64, unit string, cost int64) {
+		limit := fmt.Sprintf("%s, and has %d", textfmt.Amount(maximum, unit), used)
+		facts.Headrooms = append(facts.Headrooms, queues.Headroom{Queue: "stream " + cfg.Name, Limit: limit, Copies: (maximum - int64(used)) / cost})
+	}
+	if limitsLength {
+		add(cfg.MaxMsgs, state.Msgs, "message", 1)
+	}
+	if cfg.MaxBytes > 0 {
+		add(cfg.MaxBytes, state.Bytes, "byte", size)
+	}
+	return nil
+}
+
+// A replay removes an original only after its copy is confirmed. But a stream with discard=new can be full of the
+// failed messages themselves, and then no replay gets any further. This section detects that beforehand, and says what
+// to do.
+
+// checkNotBlocked refuses the copy of m if the stream has no room for it, and repeating the replay would not help.
+func (i *copyInspector) checkNotBlocked(ctx context.Context, cfg jetstream.StreamConfig, subject string, m *broker.Stored) error {
+	if cfg.Discard != jetstream.DiscardNew {
+		return nil
+	}
+	limit, err := i.reachedLimit(ctx, cfg, subject)
+	if limit == "" { // there is room, or the lookup has failed
+		return err
+	}
+	full := fmt.Sprintf("stream %s takes no more than %s", cfg.Name, limit)
+	if cfg.Retention == jetstream.LimitsPolicy {
+		return &unreachableError{full + ", and keeps those that are processed. Raise that limit: nats stream edit " + textfmt.ShellWord(cfg.Name)}
+	}
+	// This stream removes what is processed, so the replay is refused only if the original itself takes up the room.
+	// The driver has recorded the original's sequence and queue in headers.
+	headers := encodeHeaders(m.Message)
+	originalIsStored, err := i.hasOriginal(ctx, cfg.Name, firstValue(headers, dlqformat.JetStreamSequence), m)
+	if !originalIsStored {
+		return err
+	}
+	queue := textfmt.ShellWord(firstValue(headers, dlqformat.JetStreamQueue))
+	return &unreachableError{fmt.Sprintf("%s, and the failed message itself takes up that room. Raise that limit, or move the failed messages through a file: "+
+		"holdfast export %s --remove --file failed.jsonl, and then holdfast import failed.jsonl --to-queue %s", full, queue, queue)}
+}
+
+// reachedLimit returns the limit at which the stream refuses a copy under subject, in words, or "".
+func (i *copyInspector) reachedLimit(ctx context.Context, cfg jetstream.StreamConfig, subject string) (string, error) {
+	if cfg.MaxMsgs > 0 && cfg.Retention != jetstream.LimitsPolicy { // otherwise rejectingLimit or addHeadrooms covers MaxMsgs
+		switch stuck, err := i.isStuck(ctx, cfg.Name); {
+		case err != nil:
+			return "", err
+		case stuck:
+			return textfmt.Amount(cfg.MaxMsgs, "message"), nil
+		}
+	}
+	if !cfg.DiscardNewPerSubject {
+		return "", nil
+	}
+	stored, err := i.countSubject(ctx, cfg.Name, subject)
+	if err != nil || stored < cfg.MaxMsgsPerSubject {
+		return "", err
+	}
+	return textfmt.Amount(cfg.MaxMsgsPerSubject, "message") + " of each subject", nil
+}
+
+// isStuck reports whether the stream is at MaxMsgs while none of its consumers has work, so that none will make room.
+// It keeps its first answer: later the stream may be full of copies, which a service is about to take.
+func (i *copyInspector) isStuck(ctx context.Context, name string) (bool, error) {
+	if stuck, known := i.stuck[name]; known {
+		return stuck, nil
+	}
+	stream, err := i.conn.stream(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	i.stuck[name] = false
+	if info := stream.CachedInfo(); int64(info.State.Msgs) < info.Config.MaxMsgs {
+		return false, nil
+	}
+	consumers, err := i.conn.listConsumers(ctx, stream)
+	hasWork := func(info *jetstream.ConsumerInfo) bool { return info.NumPending > 0 || info.NumAckPending > 0 }
+	i.stuck[name] = err == nil && !slices.ContainsFunc(consumers, hasWork) // if the list fails, just try the copy
+	return i.stuck[name], nil
+}
+
+// hasOriginal reports whether stream still has the failed message m at the recorded sequence.
+func (i *copyInspector) hasOriginal(ctx context.Context, stream, recorded string, m *broker.Stored) (bool, error) {
+	sequence, isNumber := sequenceOf(recorded)
+	if !isNumber || sequence == 0 || m.Message.Headers[dlqformat.JetStreamStream] != stream {
+		return false, nil
+	}
+	raw, err := i.conn.getMessage(ctx, stream, getRequest{Sequence: sequence})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return false, nil
+	}
+	return err == nil && bytes.Equal(raw.Data, m.Message.Body), err
 }

@@ -1,23 +1,17 @@
 package jetstream
 
-// A service that uses another NATS client leaves its failed messages, or dead letters, in one of three places:
-//
-//   - STREAM/CONSUMER.exhausted: still in their stream, after the server has given up on them at MaxDeliver;
-//   - STREAM: a stream for failures, with the service's own copies, or with the server's advisories, which are notices
-//     that name a message on which it has given up;
-//   - STREAM.dlq: under subjects such as orders.dlq, in a stream that also has other messages.
-//
-// This file presents each as a queue of that name, which can be counted, scanned, and drained.
-
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -27,7 +21,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
+
+// A service that uses another NATS client leaves its failed messages, or dead letters, in one of three places:
+//
+//   - STREAM/CONSUMER.exhausted: still in their stream, after the server has given up on them at MaxDeliver;
+//   - STREAM: a stream for failures, with the service's own copies, or with the server's advisories, which are notices
+//     that name a message on which it has given up;
+//   - STREAM.dlq: under subjects such as orders.dlq, in a stream that also has other messages.
+//
+// This file presents each as a queue of that name, which can be counted, scanned, and drained.
 
 // deadLetterQueue holds the failures of a service that does not use Holdfast, as they were when it was opened.
 type deadLetterQueue struct {
@@ -269,3 +273,402 @@ func (deadLetterDrain) Remove(ctx context.Context, list []*deadLetter) error {
 
 // Close has nothing to release: fetching hides no letter.
 func (deadLetterDrain) Close([]*deadLetter) {}
+
+// This section reads a stream with dead letters or advisories as a queue. The queue STREAM is a whole stream.
+// STREAM.dlq is only its advisories, and its subjects with a token such as "dlq".
+//
+// A subject's tokens are separated by dots. In a filter, * matches one token, and > all that remain.
+
+// maxListedSubjects is the most subjects of a stream that are searched for dead letters.
+const maxListedSubjects = 10_000
+
+const tooManySubjects = "the stream has too many subjects to list, so only those in its configuration and those like dlq.>, *.dlq and *.*.dlq were searched"
+
+// usualDeadSubjects are the filters that are searched if a stream has too many subjects to list.
+var usualDeadSubjects = []string{"dlq.>", "*.dlq", "*.dlq.>", "*.*.dlq", "*.*.dlq.>"}
+
+func hasTooManySubjects(info *jetstream.StreamInfo) bool {
+	return info.State.NumSubjects > maxListedSubjects
+}
+
+// openDeadLetterStream opens STREAM or STREAM.dlq. Either may have advisories, and copies that a service has made.
+func (x *accountIndex) openDeadLetterStream(ctx context.Context, queue string) (*deadLetterQueue, error) {
+	name, onlyDeadSubjects := strings.CutSuffix(queue, deadSubjectsSuffix)
+	stream, err := x.conn.stream(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	info := stream.CachedInfo()
+	if !x.names.isUserStream(info.Config) { // one of Holdfast's or the server's own, or a key-value or object store
+		return nil, missingQueueError(queue)
+	}
+	filters := wholeStreamFilters(info.Config)
+	if onlyDeadSubjects {
+		filters, err = x.deadSubjects(ctx, stream)
+		if err != nil {
+			return nil, err
+		}
+	}
+	q := &deadLetterQueue{keeps: info.Config.MaxAge}
+	if len(filters) == 0 && hasTooManySubjects(info) { // the search was partial, so an empty queue is no all-clear
+		q.incomplete = tooManySubjects
+	}
+	var ranges []*sequenceRange
+	for _, filter := range filters {
+		matching := &sequenceRange{conn: x.conn, stream: stream, filter: filter, to: info.State.LastSeq, removable: true}
+		n, err := matching.count(ctx)
+		if err != nil {
+			return nil, err
+		}
+		q.count += n
+		ranges = append(ranges, matching)
+	}
+	q.letters = func(yield func(*deadLetter, error) bool) { x.yieldLetters(ctx, ranges, yield) }
+	return q, nil
+}
+
+// wholeStreamFilters returns the filters for a stream that has only dead letters. Usually that is everything. But a
+// stream that keeps advisories may also keep the server's other events. The filters then select the advisories about
+// failed messages, and the stream's subjects that are not the server's.
+func wholeStreamFilters(cfg jetstream.StreamConfig) []string {
+	filters := advisoryFilters(cfg)
+	if len(filters) == 0 {
+		return []string{">"}
+	}
+	return append(filters, slices.DeleteFunc(slices.Clone(cfg.Subjects), isSystemSubject)...)
+}
+
+// isSystemSubject reports whether subject is the server's, like $JS.EVENT.ADVISORY.>.
+func isSystemSubject(subject string) bool { return strings.HasPrefix(subject, "$") }
+
+// deadSubjects returns filters for the dead letters in a stream that also has other messages. It looks at the
+// configured subjects, and at those of the stored messages, since orders.> does not show that there is an orders.dlq.
+func (x *accountIndex) deadSubjects(ctx context.Context, stream jetstream.Stream) ([]string, error) {
+	info := stream.CachedInfo()
+	subjects := slices.Clone(info.Config.Subjects)
+	searched := []string{">"}
+	if hasTooManySubjects(info) {
+		searched = usualDeadSubjects
+	}
+	for _, filter := range searched {
+		counts, err := x.conn.subjectCounts(ctx, stream, filter)
+		if err != nil {
+			return nil, err
+		}
+		subjects = slices.AppendSeq(subjects, maps.Keys(counts))
+	}
+	filters := advisoryFilters(info.Config)
+	for _, subject := range subjects {
+		if filter := deadSubjectFilter(subject); filter != "" {
+			filters = append(filters, filter)
+		}
+	}
+	return widestSubjects(filters), nil // without repetitions, and without filters that another one includes
+}
+
+// deadSubjectFilter returns *.dlq.> for orders.dlq.7, and "" for a subject without such a word.
+func deadSubjectFilter(subject string) string {
+	tokens := strings.Split(subject, ".")
+	at := slices.IndexFunc(tokens, isDeadLetterToken)
+	if at < 0 || isSystemSubject(subject) {
+		return ""
+	}
+	filter := strings.Repeat("*.", at) + tokens[at]
+	if at < len(tokens)-1 {
+		filter += ".>"
+	}
+	return filter
+}
+
+// isDeadLetterToken reports whether a token is a word such as "dlq", and nothing else. A subject's other tokens are
+// often ids, which may contain any letters.
+func isDeadLetterToken(token string) bool {
+	// Unmistakable rules out words such as "failed", which live subjects have too. HasAffix finds the word at an end of the
+	// token, and Source returns the rest: "orders" for "orders-dlq".
+	return queuename.Unmistakable(token) && queuename.HasAffix(token) && queuename.Source(token) == ""
+}
+
+// yieldLetters yields the letters of each range in turn. Filters may overlap, so it skips the subjects of earlier ones.
+func (x *accountIndex) yieldLetters(ctx context.Context, ranges []*sequenceRange, yield func(*deadLetter, error) bool) {
+	var earlier []string
+	for _, selected := range ranges {
+		for l, err := range x.lettersIn(ctx, selected, earlier) {
+			if !yield(l, err) || err != nil {
+				return
+			}
+		}
+		earlier = append(earlier, selected.filter)
+	}
+}
+
+// lettersIn yields the dead letters of a range, without those whose subject matches a filter in except.
+func (x *accountIndex) lettersIn(ctx context.Context, selected *sequenceRange, except []string) iter.Seq2[*deadLetter, error] {
+	readRaw := selected.reader(ctx)
+	// readAhead asks for batches: about n messages after a sequence. readEach converts those of a batch in parallel.
+	return readAhead(func(after uint64, n int) ([]readItem[deadLetter], error) {
+		list, rawErr := readRaw(after, n) // what was read before an error still counts
+		letters, err := readEach(x.conn, list, func(raw rawItem) (readItem[deadLetter], error) {
+			if matchesAny(except, raw.value.Subject) {
+				return readItem[deadLetter]{position: raw.position}, nil // yields nothing, but moves the position on
+			}
+			l, err := x.readLetter(ctx, selected, raw.value)
+			return readItem[deadLetter]{value: l, position: raw.position, bytes: len(l.raw.Data)}, err
+		})
+		return letters, cmp.Or(err, rawErr)
+	})
+}
+
+// readLetter converts a stored advisory or copy to a dead letter, and records in its headers where it has failed. It
+// may be called concurrently.
+func (x *accountIndex) readLetter(ctx context.Context, from *sequenceRange, raw *jetstream.RawStreamMsg) (letter *deadLetter, err error) {
+	info := from.stream.CachedInfo()
+	letter = newDeadLetter(info.Config.Name, raw)
+	letter.remove = func(ctx context.Context) error { return from.delete(ctx, raw.Sequence) }
+	recorded := dlqformat.ReadNATSCopy(raw.Header) // what a service has written about the original, if anything
+	switch a, isAdvisory := parseAdvisory(raw.Data); {
+	case isAdvisory:
+		err = x.followAdvisory(ctx, letter, a) // makes letter the message that a names, if that can be read
+	case recorded.Subject != "" && recorded.Subject != raw.Subject:
+		// A service's copy. One under its original subject does not count: its consumers get it again, as live work.
+		err = x.resolveCopy(ctx, letter, recorded)
+	case info.State.Consumers > 0 && !queuename.ForFailures(info.Config.Name) && deadSubjectFilter(raw.Subject) == "":
+		// Neither the stream's name nor the subject speaks of failures, so the message may be live work.
+		letter.unremovable = unsupported("to remove a message from stream %s, which has consumers, when nothing says that it has failed", info.Config.Name)
+	}
+	if info.Config.DenyDelete || info.Config.Sealed {
+		letter.unremovable = unsupported("to remove a message from stream %s, which denies deletes: export it, and import it to its queue", info.Config.Name)
+	}
+	letter.setHeader(dlqformat.JetStreamStoredAs, raw.Subject)
+	letter.setHeader(dlqformat.JetStreamFailedAt, raw.Time.UTC().Format(time.RFC3339Nano))
+	return letter, err
+}
+
+// resolveCopy records in letter where a service's own copy has failed. The copy's headers name the original subject.
+// That leads to a stream, and to a consumer if only one fits. Otherwise the whole stream counts as the queue.
+func (x *accountIndex) resolveCopy(ctx context.Context, letter *deadLetter, recorded dlqformat.NATSCopy) error {
+	letter.setHeader(dlqformat.JetStreamError, recorded.Error)
+	letter.setHeader(dlqformat.JetStreamDeliveries, recorded.Deliveries)
+	if !isPlainSubject(recorded.Subject) {
+		return nil
+	}
+	x.resolving.Lock() // guards the index's cached lists
+	defer x.resolving.Unlock()
+	stream, err := x.streamFor(ctx, recorded.Subject)
+	if stream == "" {
+		return err
+	}
+	// These are the consumers in which messages may have failed. After an error, they may not be all.
+	readers, err := x.serviceConsumers(ctx, stream)
+	readers = slices.DeleteFunc(readers, func(info *jetstream.ConsumerInfo) bool {
+		namesAnother := recorded.Consumer != "" && recorded.Consumer != info.Name
+		return !consumerMatches(info.Config, recorded.Subject) || namesAnother
+	})
+	if slices.ContainsFunc(readers, isDurable) { // prefer those: an ephemeral consumer may only be watching
+		readers = slices.DeleteFunc(readers, func(info *jetstream.ConsumerInfo) bool { return !isDurable(info) })
+	}
+	queue := stream
+	namesAnotherStream := recorded.Stream != "" && recorded.Stream != stream // then its consumer is not one of these
+	if len(readers) == 1 && !namesAnotherStream {
+		queue = sourceOf(readers[0]).String()
+	}
+	letter.setOrigin(queue, stream, recorded.Subject)
+	return err
+}
+
+// streamFor returns the stream that stores what is published under subject, or "".
+func (x *accountIndex) streamFor(ctx context.Context, subject string) (string, error) {
+	streams, err := x.userStreams(ctx)
+	for _, s := range streams {
+		if matchesAny(s.Config.Subjects, subject) {
+			return s.Config.Name, nil
+		}
+	}
+	return "", err
+}
+
+// isPlainSubject reports whether a replay may be published under subject, which comes from a header and could be
+// anything. It refuses the server's subjects, white space, empty tokens and wildcards.
+func isPlainSubject(subject string) bool {
+	return !isSystemSubject(subject) && !strings.ContainsAny(subject, " \t\r\n\f") &&
+		!slices.ContainsFunc(strings.Split(subject, "."), func(token string) bool { return token == "" || token == "*" || token == ">" })
+}
+
+// The server publishes an advisory when a message is exhausted, or a client terminates it. If a stream keeps those
+// advisories, Holdfast treats each as a dead letter, and shows the message to which it points. An accountIndex caches
+// what one search has looked up about the account's streams.
+
+// The subjects of advisories about failed messages. STREAM.CONSUMER follows.
+const (
+	maxDeliveriesPrefix = advisoryPrefix + "CONSUMER.MAX_DELIVERIES."
+	terminatedPrefix    = advisoryPrefix + "CONSUMER.MSG_TERMINATED."
+)
+
+func (s source) advisorySubject(prefix string) string { return prefix + s.stream + "." + s.consumer }
+
+// advisory is the server's report that it will not deliver a message again.
+type advisory struct {
+	Type       string    `json:"type"`
+	Time       time.Time `json:"timestamp"`
+	Stream     string    `json:"stream"`
+	Consumer   string    `json:"consumer"`
+	Sequence   uint64    `json:"stream_seq"`
+	Deliveries int       `json:"deliveries"`
+	Reason     string    `json:"reason"` // that the client gave for a termination
+	Domain     string    `json:"domain"` // which of several linked JetStream systems has published it
+}
+
+func parseAdvisory(body []byte) (a advisory, ok bool) {
+	err := json.Unmarshal(body, &a)
+	if err != nil || !strings.HasPrefix(a.Type, "io.nats.jetstream.advisory.") {
+		return a, false
+	}
+	return a, a.Sequence > 0 && validName(a.Stream) && validName(a.Consumer)
+}
+
+func (a advisory) source() source { return source{a.Stream, a.Consumer} }
+
+// reasonUnder returns why the message failed, which the advisory's subject shows. It returns "" if the server would not
+// publish this advisory under that subject.
+func (a advisory) reasonUnder(subject string) string {
+	switch subject {
+	case a.source().advisorySubject(maxDeliveriesPrefix):
+		return reasonMaxDeliver
+	case a.source().advisorySubject(terminatedPrefix):
+		return reasonTerminated
+	}
+	return ""
+}
+
+// advisoryFilters returns a subject filter for each of the two kinds of advisory that the stream keeps. A subject of
+// the stream counts for that if it begins with $JS., so a general wildcard such as > does not.
+func advisoryFilters(cfg jetstream.StreamConfig) []string {
+	isNotKept := func(filter string) bool {
+		keeps := func(subject string) bool {
+			return strings.HasPrefix(subject, "$JS.") && subjectsOverlap(subject, filter)
+		}
+		return !slices.ContainsFunc(cfg.Subjects, keeps)
+	}
+	return slices.DeleteFunc([]string{maxDeliveriesPrefix + ">", terminatedPrefix + ">"}, isNotKept)
+}
+
+// advisedSequences returns the sequences that the consumer's stored advisories of one kind (prefix) name. It skips the
+// advisories of an earlier consumer of that name. keeper is the stream that stores them, or nil.
+func (x *accountIndex) advisedSequences(ctx context.Context, info *jetstream.ConsumerInfo, prefix string) (found map[uint64]bool, keeper *jetstream.StreamInfo, err error) {
+	subject := sourceOf(info).advisorySubject(prefix)
+	name, err := x.streamFor(ctx, subject)
+	if name == "" { // no stream stores them, or the lookup has failed
+		return nil, nil, err
+	}
+	stream, err := x.conn.stream(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	found = map[uint64]bool{}
+	advisories := &sequenceRange{conn: x.conn, stream: stream, filter: subject, to: stream.CachedInfo().State.LastSeq}
+	for raw, err := range advisories.all(ctx) {
+		if err != nil {
+			return nil, nil, err
+		}
+		if a, ok := parseAdvisory(raw.Data); ok && !a.Time.Before(info.Created) {
+			found[a.Sequence] = true
+		}
+	}
+	return found, stream.CachedInfo(), nil
+}
+
+// followAdvisory replaces the content of letter, which is the stored advisory a, with the message that the advisory
+// names. Removing letter then acknowledges that message and deletes the advisory. If the message cannot be read, letter
+// stays the advisory, and a header says why.
+func (x *accountIndex) followAdvisory(ctx context.Context, letter *deadLetter, a advisory) error {
+	reason := a.reasonUnder(letter.raw.Subject)
+	if reason == "" {
+		// Anybody who can publish to the stream can write a body like an advisory's. Following that would let them have
+		// any message shown, copied and acknowledged.
+		letter.setHeader(dlqformat.JetStreamMissing, "it was not published under the server's subject")
+		return nil
+	}
+	stream, original, err := x.advisedMessage(ctx, a)
+	switch {
+	case isAny(err, broker.ErrMissing, jetstream.ErrMsgNotFound):
+		letter.setHeader(dlqformat.JetStreamMissing, fmt.Sprintf("stream %s no longer has its message %d", a.Stream, a.Sequence))
+	case isAny(err, errOtherDomain, errInBucket):
+		letter.setHeader(dlqformat.JetStreamMissing, err.Error())
+	case err != nil:
+		return err
+	default:
+		letter.raw = newDeadLetter(a.Stream, original).raw // without any headers that would pass for the driver's own
+		letter.stream = a.Stream
+		removeAdvisory := letter.remove
+		letter.remove = func(ctx context.Context) error {
+			if err := x.settleAdvised(ctx, stream, a, original); err != nil {
+				return err
+			}
+			return removeAdvisory(ctx)
+		}
+	}
+	letter.setServerRecord(a.source(), reason, a.Sequence, a.Deliveries) // where and why it failed, even if it is missing
+	letter.setHeader(dlqformat.JetStreamError, a.Reason)
+	return nil
+}
+
+var (
+	errOtherDomain = errors.New("its message is in another JetStream domain")
+	errInBucket    = errors.New("its message is in a bucket, which Holdfast does not read")
+)
+
+// advisedMessage reads the message that an advisory names, and looks up its stream at the same time.
+func (x *accountIndex) advisedMessage(ctx context.Context, a advisory) (jetstream.Stream, *jetstream.RawStreamMsg, error) {
+	if err := x.checkDomain(ctx, a.Domain); err != nil {
+		return nil, nil, err
+	}
+	var raw *jetstream.RawStreamMsg
+	var readErr error
+	var reading sync.WaitGroup
+	reading.Go(func() { raw, readErr = x.conn.getMessage(ctx, a.Stream, getRequest{Sequence: a.Sequence}) })
+	stream, err := x.conn.stream(ctx, a.Stream)
+	reading.Wait()
+	if err != nil {
+		return nil, nil, err
+	}
+	if isBucket(stream.CachedInfo().Config) { // the stream behind a key-value or object store
+		return nil, nil, errInBucket
+	}
+	if !x.names.isUserStream(stream.CachedInfo().Config) { // Holdfast's own streams, and those for MQTT, are not shown
+		return nil, nil, jetstream.ErrMsgNotFound
+	}
+	// If both the message and its stream are newer than the advisory, a recreated stream has reused the sequence.
+	if readErr == nil && raw.Time.After(a.Time) && stream.CachedInfo().Created.After(a.Time) {
+		readErr = jetstream.ErrMsgNotFound
+	}
+	return stream, raw, readErr
+}
+
+// checkDomain refuses an advisory from another JetStream domain. Advisories travel between linked servers (leaf nodes),
+// so a local stream of the same name may be a different one.
+func (x *accountIndex) checkDomain(ctx context.Context, domain string) error {
+	if domain == x.conn.params.domain {
+		return nil
+	}
+	// The URL need not name the domain of the server to which it leads, so ask for that.
+	account, err := request(ctx, x.conn, "account", "INFO", x.conn.js.AccountInfo)
+	if err == nil && account.Domain != domain {
+		return errOtherDomain
+	}
+	return err
+}
+
+// settleAdvised makes the consumer forget the message that an advisory names: it acknowledges it, and may delete it. It
+// leaves the message alone if the consumer is gone, was created again, or has not reached it: the message may then be
+// delivered anew.
+func (x *accountIndex) settleAdvised(ctx context.Context, stream jetstream.Stream, a advisory, original *jetstream.RawStreamMsg) error {
+	info, err := x.conn.consumerInfo(ctx, a.source())
+	switch {
+	case errors.Is(err, broker.ErrMissing):
+		return nil
+	case err != nil:
+		return err
+	case info.Created.After(a.Time), a.Sequence > info.Delivered.Stream:
+		return nil
+	}
+	return x.settleExhausted(ctx, stream, info, original)
+}

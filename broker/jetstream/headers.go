@@ -1,9 +1,8 @@
 package jetstream
 
-// This file converts between NATS headers and a [broker.Message]. It also selects the headers of a copy, and encodes
-// those that the client would change or refuse.
-
 import (
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +11,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
+
+// This file converts between NATS headers and a [broker.Message]. It also selects the headers of a copy, and encodes
+// those that the client would change or refuse.
 
 // The headers that hold the properties of a [broker.Message]. JetStream itself has only a message id.
 const (
@@ -205,12 +207,104 @@ func recycleHeaders(h nats.Header) {
 
 // The values of want for copyHeaders. exceptCapture drops the failure headers, for a copy that gets new ones. allHeaders
 // keeps them. exceptFailureHeaders also drops what other libraries have recorded about failures.
-func exceptCapture(name string) bool        { return !broker.CaptureField(name) }
-func allHeaders(string) bool                { return true }
+func exceptCapture(name string) bool { return !broker.CaptureField(name) }
+
+func allHeaders(string) bool { return true }
+
 func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
 
 // setOriginHeaders records the origin of a copy that has no failure headers.
 func setOriginHeaders(h nats.Header, stream, key string) {
 	h[headerStream] = []string{stream}
 	h[headerKey] = []string{key}
+}
+
+// NATS headers are single lines: the client turns a line break into a space and trims the ends. Error texts have both,
+// so the headers in which Holdfast records a failure are percent-encoded where necessary, and read back unchanged.
+
+// escape percent-encodes control characters, "%", and a space at either end.
+func escape(s string) string {
+	if isPlain(s) {
+		return s
+	}
+	var b strings.Builder
+	for i := range len(s) {
+		c := s[i]
+		atEdge := i == 0 || i == len(s)-1
+		wouldBeTrimmed := c == ' ' && atEdge
+		if needsEscape(rune(c)) || wouldBeTrimmed {
+			b.WriteByte('%')
+			b.WriteString(strconv.FormatUint(uint64(c)|0x100, 16)[1:]) // the extra bit, cut off again, pads it to two hex digits
+			continue
+		}
+		b.WriteByte(c)
+	}
+	return b.String()
+}
+
+func isPlain(s string) bool {
+	for i := range len(s) {
+		if needsEscape(rune(s[i])) {
+			return false
+		}
+	}
+	return !strings.HasPrefix(s, " ") && !strings.HasSuffix(s, " ")
+}
+
+func needsEscape(r rune) bool { return r < ' ' || r == '%' || r == 0x7f }
+
+// unescape reverses escape. It keeps a "%" that two hex digits do not follow.
+func unescape(s string) string {
+	if !strings.Contains(s, "%") {
+		return s
+	}
+	var b strings.Builder
+	for i := 0; i < len(s); i++ {
+		if s[i] == '%' && i+2 < len(s) {
+			if c, err := strconv.ParseUint(s[i+1:i+3], 16, 8); err == nil {
+				b.WriteByte(byte(c))
+				i += 2
+				continue
+			}
+		}
+		b.WriteByte(s[i])
+	}
+	return b.String()
+}
+
+// The client writes fewer headers than a server stores: it refuses names with a slash, say, and trims values. If another
+// client wrote such headers, copies carry them in a header of ours, one "name:value" for each value, so that such a message
+// can be retried and parked like any other.
+
+// unwritable are the characters that the client does not take in a name.
+const unwritable = "\"()/,:;<=>?@[\\]{}"
+
+// writable reports whether the client accepts the name, and would trim none of the values.
+func writable(name string, values []string) bool {
+	bad := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(unwritable, r) })
+	return bad < 0 && !slices.ContainsFunc(values, func(v string) bool { return strings.Trim(v, " \t") != v })
+}
+
+func pack(name string, values []string) []string {
+	packed := make([]string, len(values))
+	for i, v := range values {
+		packed[i] = strings.ReplaceAll(escape(name), ":", "%3a") + ":" + escape(v)
+	}
+	return packed
+}
+
+func unpack(packed []string) map[string][]string {
+	if packed == nil {
+		return nil
+	}
+	headers := make(map[string][]string, len(packed))
+	for _, p := range packed {
+		name, v, _ := strings.Cut(p, ":")
+		name = unescape(name)
+		if !isUserHeader(name) || strings.HasPrefix(name, broker.HeaderPrefix) {
+			continue // the driver has no need to pack the server's or Holdfast's headers, so somebody else wrote this
+		}
+		headers[name] = append(headers[name], unescape(v))
+	}
+	return headers
 }

@@ -1,18 +1,23 @@
 package jetstream
 
-// A message can be published to a user's stream, by its subject, or to one queue (STREAM/CONSUMER). For a queue that
-// Holdfast reads, it goes into Holdfast's own work stream, from which only that queue's sessions get it.
-
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
+
+// A message can be published to a user's stream, by its subject, or to one queue (STREAM/CONSUMER). For a queue that
+// Holdfast reads, it goes into Holdfast's own work stream, from which only that queue's sessions get it.
 
 // Publish implements [broker.Publisher]. It first checks that the target exists. If the target is a stream, it drops a
 // repeat of the same m.ID under the same subject. If it is a queue, duplicates are not dropped, because
@@ -184,4 +189,102 @@ func headerText(name, v string) string {
 		return escape(v)
 	}
 	return v
+}
+
+// encodeForTarget builds the NATS message for a target, which is a queue, or a stream (Exchange) and a subject (Key).
+func encodeForTarget(target broker.Target, m *broker.Message) (outgoing, error) {
+	if target.Queue == "" && target.Key != "" { // route refuses a target with neither
+		out, err := encodeForSubject(target.Exchange, target.Key, m)
+		if err != nil { // Publish reports a message that the server would not take as refused
+			return nil, fmt.Errorf("%w: %w", broker.ErrRefused, err)
+		}
+		return out, nil
+	}
+	out := encodeMessage(m)
+	out.Header = copyHeaders(out.Header, allHeaders) // drops the message's own Nats-* headers, as for every other copy
+	return out, nil
+}
+
+// encodeForSubject builds the NATS message that publishes m to a stream, or refuses one that NATS cannot carry.
+func encodeForSubject(stream, subject string, m *broker.Message) (outgoing, error) {
+	if subject == "" || strings.ContainsAny(subject, " \t\r\n\f*>") {
+		return nil, fmt.Errorf("%w: jetstream: %.100q is not a valid subject to publish to", broker.ErrConfig, subject)
+	}
+	out := encodeMessage(m)
+	out.Subject = subject
+	out.Header[headerExpectStream] = []string{stream}
+	if id := deduplicationID(subject, m); id != "" {
+		out.Header[headerNatsID] = []string{id}
+	}
+	if size := headersSize(out.Header); size > maxHeaders {
+		return nil, fmt.Errorf("%w: jetstream: the headers have %d bytes and JetStream takes %d", broker.ErrConfig, size, maxHeaders)
+	}
+	return out, nil
+}
+
+// encodeMessage builds a NATS message that has no route yet.
+func encodeMessage(m *broker.Message) outgoing {
+	h := encodeHeaders(orderingkey.InHeader(m))
+	if m.ID != "" {
+		h[headerMessageID] = []string{m.ID}
+	}
+	// An ordering key that the client would trim, or whose line breaks it would replace, goes into a header of Holdfast.
+	if key := h[broker.HeaderOrderingKey]; len(key) == 1 && (!writable(broker.HeaderOrderingKey, key) || strings.ContainsAny(key[0], "\r\n")) {
+		h[headerPacked] = append(h[headerPacked], pack(broker.HeaderOrderingKey, key)...)
+		delete(h, broker.HeaderOrderingKey)
+	}
+	return &nats.Msg{Header: h, Data: m.Body}
+}
+
+// deduplicationID names one publication of m, or is empty if the stream must never drop it. A stream confirms and drops
+// a message with an id that it has seen lately, under any subject. So only a repeat of the same publication may share
+// it.
+//
+// A handler that forwards a message, and an operator who replays one, keep its id. So their publications also include a
+// hash of the content.
+func deduplicationID(subject string, m *broker.Message) string {
+	forwarded := m.Origin.Queue != ""
+	mayLoop := forwarded && m.Origin.Key == subject // it may go round several times, unchanged
+	if m.ID == "" || mayLoop {
+		return ""
+	}
+	id := m.ID + "@" + subject                                    // no subject has a space, so a space can separate what follows
+	if n := m.Headers[broker.HeaderOutboxRepublished]; n != nil { // an operator has asked the outbox to send it again
+		id += fmt.Sprint(" ", n)
+	}
+	if m.DeduplicationID != "" {
+		id += " " + m.DeduplicationID
+	}
+	if forwarded || m.Headers[broker.HeaderReplayID] != nil {
+		id += " " + contentHash(m)
+	}
+	return id
+}
+
+// contentHash tells apart the messages that handlers and operators make from one message, which all have its id.
+func contentHash(m *broker.Message) string {
+	sum := sha256.New()
+	sum.Write(fmt.Appendf(nil, "%q %q %q", m.Origin, m.OrderingKey, encodeHeaders(m))) // fmt sorts a map
+	sum.Write(m.Body)
+	return fmt.Sprintf("%.12x", sum.Sum(nil))
+}
+
+// errOtherStream means that a subject has moved since its stream was looked up.
+var errOtherStream = errors.New("another stream has stored it")
+
+// streamSubjects has the subjects of each stream, as of its last lookup.
+type streamSubjects struct{ byStream sync.Map }
+
+func (s *streamSubjects) remember(stream string, subjects []string) {
+	s.byStream.Store(stream, subjects)
+}
+
+func (s *streamSubjects) forget(stream string) { s.byStream.Delete(stream) }
+
+// omitStreamCheck takes Nats-Expected-Stream off a message for a user's stream, if that stream has its subject. The server
+// stores the header, and refuses the messages of a service that passes its headers on to another stream.
+func (s *streamSubjects) omitStreamCheck(m outgoing, stream string) {
+	if subjects, known := s.byStream.Load(stream); known && matchesAny(subjects.([]string), m.Subject) {
+		delete(m.Header, headerExpectStream)
+	}
 }

@@ -1,17 +1,15 @@
 package jetstream
 
-// This file decides where a message for one queue goes, such as the copy of a replay, and sends it there. If Holdfast
-// reads that queue, the copy goes into Holdfast's work stream, where it reaches that queue alone. Another client does
-// not read the work stream, so its copy is redirected to a subject of the queue's own stream. A [broker.Target] names
-// either a queue (Queue), or a stream (Exchange) and a subject (Key).
-
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -22,6 +20,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
+
+// This file decides where a message for one queue goes, such as the copy of a replay, and sends it there. If Holdfast
+// reads that queue, the copy goes into Holdfast's work stream, where it reaches that queue alone. Another client does
+// not read the work stream, so its copy is redirected to a subject of the queue's own stream. A [broker.Target] names
+// either a queue (Queue), or a stream (Exchange) and a subject (Key).
 
 // router chooses the subject and the stream for the messages of one replay or one series of publications, and caches
 // its lookups.
@@ -54,6 +57,7 @@ type targetReader struct {
 type unreachableError struct{ why string }
 
 func (e *unreachableError) Error() string { return "jetstream: " + e.why }
+
 func (e *unreachableError) Unwrap() error { return broker.ErrUnrouted }
 
 // address sets the subject and the routing headers of m, which is the copy of original. It returns the target after any
@@ -278,4 +282,176 @@ func (reader targetReader) candidates(queue, key string, h nats.Header) []string
 		}
 	}
 	return list
+}
+
+// A producer's message for one queue (STREAM/CONSUMER) must reach that queue's client, and no other consumer. If the
+// client is Holdfast, the message goes into Holdfast's work stream, which has a subject for each queue. Another client
+// does not read that stream, so it needs a subject of its own stream that no other consumer reads.
+
+// redirectPublication replaces a queue that does not read the work stream with a subject that leads only to it. It
+// records the consumer's creation time in r.routedBy, so that a later check notices a recreated consumer.
+func (r *router) redirectPublication(ctx context.Context, target broker.Target) (broker.Target, error) {
+	ref, ok := parseQueueRef(target.Queue)
+	if !ok || ref.kind != kindSource {
+		return target, nil
+	}
+	reader, err := r.readerOf(ctx, target)
+	r.routedBy = reader.created
+	if err != nil || reader.client == clientHoldfast || reader.client == clientExpected {
+		return target, err
+	}
+	to, err := r.redirectAlone(ctx, target, reader, cmp.Or(target.Key, reader.defaultSubject(ref.consumer)))
+	if to.Queue != "" && !r.warned { // it goes to the work stream after all
+		r.warned = true
+		slog.WarnContext(ctx, "holdfast: nobody has read this queue yet, and no subject reaches it alone, so only a consumer of Holdfast will get its messages", "queue", target.Queue)
+	}
+	return to, err
+}
+
+// redirectAlone returns the stream and subject as the new target, if only target's queue reads that subject. Otherwise
+// it refuses, unless nobody has read the queue yet. Such a queue may be waiting for Holdfast's first start, so it stays
+// the target, and the work stream keeps its messages until then.
+func (r *router) redirectAlone(ctx context.Context, target broker.Target, reader targetReader, subject string) (broker.Target, error) {
+	to := broker.Target{Exchange: streamOf(target.Queue), Key: subject}
+	err := reader.checkOnlyConsumer(ctx, target.Queue, subject)
+	if err == nil {
+		err = r.checkNoTransform(ctx, to.Exchange, subject)
+	}
+	if reader.client == clientNone && isAny(err, broker.ErrUnrouted, broker.ErrPermission) {
+		return target, nil
+	}
+	return to, err
+}
+
+// defaultSubject returns a subject that reaches the consumer, for a message without a key, or "". It fills wildcards
+// with the consumer's name.
+func (t targetReader) defaultSubject(consumer string) string {
+	wildcards := strings.NewReplacer("*", consumer, ">", consumer)
+	for _, pattern := range slices.Concat(t.filters, t.subjects) {
+		if subject := wildcards.Replace(pattern); t.gets(subject) {
+			return subject
+		}
+	}
+	return ""
+}
+
+// checkOnlyConsumer refuses a message for queue that it would not get, or that other consumers would get too.
+func (t targetReader) checkOnlyConsumer(ctx context.Context, queue, subject string) error {
+	if !t.gets(subject) {
+		return wrongSubjectError(queue, subject)
+	}
+	s, err := parseSource(queue)
+	if err != nil {
+		return err
+	}
+	others, err := t.account.otherConsumers(ctx, s, []string{subject})
+	if err != nil || others == "" {
+		return err
+	}
+	return &unreachableError{fmt.Sprintf("%s is not read by Holdfast, and the subject %.100q also reaches %s. "+
+		"Send the message to stream %s, or start a consumer or sidecar of Holdfast first", queue, subject, others, s.stream)}
+}
+
+// This section sends a copy on the route that was chosen, and caches the configuration of the users' streams.
+
+// configInterval is how long the router caches the configuration of a stream.
+const configInterval = time.Second
+
+// targetStream is what a router knows about a stream that gets its copies.
+type targetStream struct {
+	config    jetstream.StreamConfig
+	checkedAt time.Time
+}
+
+// publish sends m after the earlier copies, and returns a function that waits for its PubAck. A large message for a
+// queue may be split into parts, because Holdfast's own sessions read it, and can join them.
+func (r *router) publish(ctx context.Context, m outgoing, queue, stream string) (outcome func() error) {
+	list := []outgoing{m}
+	if at, ok := parseQueueRef(queue); ok {
+		list = r.broker.names.splitIntoParts(m, at.source, stream, r.conn.nc.MaxPayload())
+	} else {
+		r.conn.subjects.omitStreamCheck(m, stream)
+	}
+	outcome = sync.OnceValue(r.conn.publishAsync(ctx, list, stream))
+	// In three cases, wait now. The next copy would overtake one that is sent in parts. Many large copies would
+	// overfill the stream's input buffer. And a work stream with a size limit takes one copy at a time, so the next
+	// would use up its timeout while it waits.
+	if len(list) > 1 || len(m.Data) > largeCopy || r.conn.limit.covers(stream) {
+		_ = outcome() // it is memoized, so the caller gets the same result
+	}
+	return outcome
+}
+
+// checkNoTransform refuses a copy if the stream would confirm it, but store it under another subject. It also loads the
+// stream's configuration into r.streams.
+func (r *router) checkNoTransform(ctx context.Context, name, subject string) error {
+	if !r.streams[name].current() {
+		stream, err := r.conn.stream(ctx, name)
+		if err != nil {
+			return err
+		}
+		if r.streams == nil {
+			r.streams = map[string]*targetStream{}
+		}
+		r.streams[name] = &targetStream{config: stream.CachedInfo().Config, checkedAt: time.Now()}
+	}
+	if t := r.streams[name].config.SubjectTransform; t != nil && matches(cmp.Or(t.Source, ">"), subject) {
+		return &unreachableError{fmt.Sprintf("stream %s would transform the subject %s again: replay the message to its queue, with a consumer of Holdfast", name, subject)}
+	}
+	return nil
+}
+
+func (t *targetStream) current() bool { return t != nil && time.Since(t.checkedAt) < configInterval }
+
+// keepsAnySubject reports whether the stream is known to keep a message that no consumer wants.
+func (t *targetStream) keepsAnySubject() bool {
+	return t.current() && t.config.Retention != jetstream.InterestPolicy
+}
+
+// A series of publications looks up its target consumer once. If that consumer is then deleted or changed, the stream
+// still confirms each message, and one with interest retention drops it. So later publications check the consumer again
+// after they were sent.
+
+// consumerCheck is one lookup of a consumer, shared by all publications that were sent before it begins.
+type consumerCheck struct {
+	source source
+	begun  atomic.Bool
+	result func() (*jetstream.ConsumerInfo, error)
+}
+
+// withConsumerCheck wraps stored, which waits for a PubAck, so that it also checks that consumer s still gets the
+// message. The lookup travels while the PubAck does, so it adds no round trip.
+func (r *router) withConsumerCheck(ctx context.Context, s source, to broker.Target, stored func() error) (outcome func() error) {
+	if r.check == nil || r.check.source != s || r.check.begun.Load() {
+		check := &consumerCheck{source: s}
+		check.result = sync.OnceValues(func() (*jetstream.ConsumerInfo, error) {
+			check.begun.Store(true)
+			return r.conn.consumerInfo(ctx, s)
+		})
+		r.check = check
+	}
+	check, created := r.check, r.routedBy
+	return func() error {
+		info, err := check.result()
+		if failure := stored(); failure != nil {
+			return failure
+		}
+		return checkStillRead(s, to, created, info, err)
+	}
+}
+
+// checkStillRead returns an error if consumer s may not get a message that was stored for the target to. created
+// identifies the consumer by which the message was routed. info and err are the result of the new lookup.
+func checkStillRead(s source, to broker.Target, created time.Time, info *jetstream.ConsumerInfo, err error) error {
+	switch {
+	case errors.Is(err, broker.ErrMissing):
+		return fmt.Errorf("jetstream: consumer %v was deleted: %w: %w", s, broker.ErrUnrouted, broker.ErrUnknown)
+	case to.Queue != "": // it went to Holdfast's work stream, which keeps it in any case
+		return nil
+	case err != nil:
+		return fmt.Errorf("jetstream: it is not known whether consumer %v gets the message: %w: %s", s, broker.ErrUnknown, err.Error())
+	case !info.Created.Equal(created), !consumerMatches(info.Config, to.Key):
+		return fmt.Errorf("jetstream: consumer %v has changed, and may not get the message: %w", s, broker.ErrUnknown)
+	}
+	return nil
 }

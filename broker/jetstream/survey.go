@@ -1,19 +1,26 @@
 package jetstream
 
-// A survey collects facts about streams and consumers for the command holdfast doctor, which judges them. Problems of
-// the server, the account or a stream go into the field Trouble, and whatever could not be read goes into Unknown.
-
 import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
+
+// A survey collects facts about streams and consumers for the command holdfast doctor, which judges them. Problems of
+// the server, the account or a stream go into the field Trouble, and whatever could not be read goes into Unknown.
 
 var _ broker.Surveyor = (*Broker)(nil)
 
@@ -320,4 +327,333 @@ func (v *survey) inspectDeadLetters(ctx context.Context, report *broker.SourceSu
 		report.Unknown = append(report.Unknown, q.incomplete)
 	}
 	return nil
+}
+
+// This section finds the messages on which a consumer is stuck: those that are stranded after MaxDeliver deliveries,
+// those that fill MaxAckPending, and those that are redelivered for ever.
+
+// findStranded names the messages that were delivered MaxDeliver times.
+func (v *survey) findStranded(ctx context.Context, report *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
+	const what = "which messages will never be delivered again: "
+	if !mayExhaust(info) {
+		return
+	}
+	exhausted, err := v.account.findExhausted(ctx, info)
+	if err != nil {
+		report.Unknown = append(report.Unknown, what+err.Error())
+		return
+	}
+	sequences := slices.AppendSeq(exhausted.sequences, maps.Keys(exhausted.advised))
+	slices.Sort(sequences)
+	if why := exhausted.incomplete(info); why != "" {
+		report.Unknown = append(report.Unknown, what+why)
+		// Even so, one stranded message can be named. With nothing in flight, the ack floor stops just before it, until
+		// the next ack.
+		if len(sequences) == 0 && info.NumAckPending == 0 {
+			if first, _ := v.conn.firstUnacked(ctx, exhausted.stream, info); first != nil {
+				sequences = append(sequences, first.Sequence)
+				exhausted.unnamed = max(exhausted.unnamed-1, 0)
+			}
+		}
+	}
+	for _, sequence := range sequences {
+		report.Stranded = append(report.Stranded, strconv.FormatUint(sequence, 10))
+	}
+	report.MoreStranded = max(exhausted.unnamed, exhausted.amongInFlight)
+}
+
+// firstUnacked returns the first delivered message above the ack floor, or nil.
+func (c *conn) firstUnacked(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo) (*jetstream.RawStreamMsg, error) {
+	if info.AckFloor.Stream == 0 && info.Config.DeliverPolicy != jetstream.DeliverAllPolicy { // the consumer may have started later, so the floor shows nothing
+		return nil, nil
+	}
+	return c.aboveAckFloor(stream, info).next(ctx, 0)
+}
+
+// aboveAckFloor returns the range of the consumer's delivered messages above its ack floor.
+func (c *conn) aboveAckFloor(stream jetstream.Stream, info *jetstream.ConsumerInfo) *sequenceRange {
+	return &sequenceRange{
+		conn: c, stream: stream, filter: info.Config.FilterSubject, extraFilters: info.Config.FilterSubjects,
+		from: info.AckFloor.Stream + 1, to: info.Delivered.Stream,
+	}
+}
+
+// blockedByUnacked reports whether unacknowledged messages fill MaxAckPending and keep the others waiting. Deliveries
+// prove no progress, because the server repeats them after each ack wait. waited is the age of the next message.
+func blockedByUnacked(info *jetstream.ConsumerInfo, waited time.Duration) bool {
+	cfg := info.Config
+	if cfg.MaxAckPending <= 0 || info.NumAckPending < cfg.MaxAckPending || info.NumPending == 0 {
+		return false
+	}
+	if isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp) {
+		return true
+	}
+	lastAck := info.Created
+	if info.AckFloor.Last != nil {
+		lastAck = *info.AckFloor.Last
+	}
+	blockedFor := min(waited, info.TimeStamp.Sub(lastAck))
+	tolerated := min(idleThreshold, 2*cfg.AckWait) // the time for a delivery and one redelivery, up to a minute
+	return info.NumRedelivered > 0 && blockedFor >= tolerated
+}
+
+// loopDeliveries is how many redeliveries for each message show a loop rather than a few retries.
+const loopDeliveries = 10
+
+// redeliveries returns a lower bound on the redeliveries above the ack floor: the deliveries there, less the stream
+// sequences there.
+func redeliveries(info *jetstream.ConsumerInfo) int64 {
+	return int64(info.Delivered.Consumer-info.AckFloor.Consumer) - int64(info.Delivered.Stream-info.AckFloor.Stream)
+}
+
+// findRedeliveryLoop finds messages that fail for ever while others pass, as the server's defaults allow.
+func (v *survey) findRedeliveryLoop(ctx context.Context, report *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
+	repeats := redeliveries(info)
+	looping := int64(min(info.NumRedelivered, info.NumAckPending)) // at most this many are both redelivered and unacknowledged
+	isLoop := looping != 0 && repeats >= loopDeliveries*looping
+	if report.Stopped != "" || report.NativeLimit > 0 || !isLoop { // NativeLimit is MaxDeliver, which ends a loop
+		return
+	}
+	first, err := v.conn.firstUnacked(ctx, stream, info)
+	switch {
+	case err != nil:
+		report.Unknown = append(report.Unknown, "which message is delivered again and again: "+err.Error())
+	// A message that is younger than two ack waits is not reported yet.
+	case first != nil && info.TimeStamp.Sub(first.Time) >= 2*info.Config.AckWait:
+		report.Looping = fmt.Sprintf("%s unacknowledged after at least %d redeliveries in all; the first has sequence %d, and is %s old. The ack wait is %v",
+			textfmt.Amount(looping, "message"), repeats, first.Sequence, textfmt.Age(info.TimeStamp.Sub(first.Time)), info.Config.AckWait)
+	}
+}
+
+// A stream's limits delete messages whether or not a consumer has got them, and the server does not count those. This
+// section infers such a loss from the sequence numbers of the stream and the consumer.
+
+// setupTime is how soon after its stream a consumer must be created to count as having been there from the start.
+const setupTime = time.Minute
+
+// findMissed reports the messages that the stream has deleted before the consumer got them, or else the limits that may
+// have done so.
+func (v *survey) findMissed(ctx context.Context, report *broker.SourceSurvey, stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) {
+	limits := deletingLimits(stream.Config)
+	hasDeleted := stream.State.Msgs < stream.State.LastSeq
+	if limits == "" || !hasDeleted {
+		return
+	}
+	report.PastLimits = []string{limits}
+	if !wantsEveryMessage(stream.Config, info.Config) { // the deleted messages may have been for others
+		return
+	}
+	if countPassedOver(stream, info) > 0 {
+		// The consumer was read before the stream, and may have got those messages in between.
+		latest, err := v.conn.consumerInfo(ctx, sourceOf(info))
+		if err != nil {
+			report.Unknown = append(report.Unknown, "whether messages were deleted before it got them: "+err.Error())
+			return
+		}
+		info = latest
+	}
+	if n := countPassedOver(stream, info); n > 0 {
+		report.Missed = fmt.Sprintf("the stream has deleted %s that this consumer never got; %s", textfmt.Amount(n, "message"), limits)
+		return
+	}
+	n := countSkipped(stream, info)
+	if n <= 0 {
+		return
+	}
+	guess := fmt.Sprintf("this consumer never got at least %s of the stream, unless it was created after their deletion; %s",
+		textfmt.Amount(n, "message"), limits)
+	if wasThereFromTheStart(stream, info) {
+		report.Missed = guess
+	} else {
+		report.PastLimits = []string{guess}
+	}
+}
+
+// deletingLimits names the limits by which a stream deletes messages. It returns "" if there are none.
+func deletingLimits(cfg jetstream.StreamConfig) string {
+	var limits []string
+	if cfg.MaxAge > 0 {
+		limits = append(limits, fmt.Sprint("max_age ", cfg.MaxAge))
+	}
+	dropsOldest := cfg.Discard == jetstream.DiscardOld
+	if dropsOldest && cfg.MaxMsgs > 0 {
+		limits = append(limits, fmt.Sprint("max_msgs ", cfg.MaxMsgs))
+	}
+	if dropsOldest && cfg.MaxBytes > 0 {
+		limits = append(limits, fmt.Sprint("max_bytes ", cfg.MaxBytes))
+	}
+	if cfg.MaxMsgsPerSubject > 0 && !cfg.DiscardNewPerSubject {
+		limits = append(limits, fmt.Sprint("max_msgs_per_subject ", cfg.MaxMsgsPerSubject))
+	}
+	if len(limits) == 0 {
+		return ""
+	}
+	return "stream " + cfg.Name + " deletes messages beyond " + strings.Join(limits, " or ")
+}
+
+// wantsEveryMessage reports whether the consumer is sure to get each new message of its stream.
+func wantsEveryMessage(stream jetstream.StreamConfig, consumer jetstream.ConsumerConfig) bool {
+	if consumer.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy {
+		return false
+	}
+	filters := consumer.FilterSubjects
+	if consumer.FilterSubject != "" {
+		filters = []string{consumer.FilterSubject}
+	}
+	if len(filters) == 0 || slices.Contains(filters, ">") {
+		return true
+	}
+	storesOtherSubjects := stream.Mirror != nil || len(stream.Sources) > 0 || stream.SubjectTransform != nil
+	isLeftOut := func(subject string) bool { return !slices.Contains(filters, subject) }
+	return !storesOtherSubjects && !slices.ContainsFunc(stream.Subjects, isLeftOut)
+}
+
+// countPassedOver counts the messages between the consumer's position and the first one that the stream still has.
+func countPassedOver(stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) int64 {
+	return int64(stream.State.FirstSeq) - 1 - int64(info.Delivered.Stream)
+}
+
+// countSkipped is a lower bound on the messages before the consumer's position that it never got, because each delivery
+// takes a consumer sequence. It is 0 for a consumer that was meant to start later than the stream.
+func countSkipped(stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) int64 {
+	if info.Config.DeliverPolicy != jetstream.DeliverAllPolicy {
+		return 0
+	}
+	neverUsed := max(int64(stream.Config.FirstSeq)-1, 0) // a stream may be set to begin at a later sequence
+	return int64(info.Delivered.Stream) - neverUsed - int64(info.Delivered.Consumer)
+}
+
+// wasThereFromTheStart guesses that the stream had deleted nothing yet when the consumer was created.
+func wasThereFromTheStart(stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) bool {
+	// An interest stream keeps nothing until it has a consumer, and a mirror has the sequences of an older stream.
+	if stream.Config.Retention == jetstream.InterestPolicy || stream.Config.Mirror != nil {
+		return false
+	}
+	return info.Created.Sub(stream.Created) < setupTime
+}
+
+// This section checks Holdfast's own two streams.
+
+// inspectOwnQueues checks the work and parked streams. A missing one is no fault, because the first consumer creates
+// it. Despite their names, two fields of report get the faults of both streams: ParkedBounds the limits that drop
+// messages, and ParkedErr any other setting that Holdfast refuses.
+func (v *survey) inspectOwnQueues(ctx context.Context, report *broker.SourceSurvey, src source) {
+	n, replicas := v.broker.names, v.broker.conf.Replicas
+	for _, want := range []jetstream.StreamConfig{workStream(n, replicas), parkedStream(n, replicas)} {
+		lookup := v.stream(ctx, want.Name)
+		switch {
+		case errors.Is(lookup.err, broker.ErrMissing):
+			continue
+		case lookup.err != nil:
+			report.Unknown = append(report.Unknown, "stream "+want.Name+": "+lookup.err.Error())
+			continue
+		}
+		v.testWrite(ctx, want, lookup.stream)
+		have := lookup.stream.CachedInfo()
+		// A size limit is "guarded" if the driver itself refuses copies well before it is reached. Such a limit drops
+		// nothing, but the stream is full as soon as the usable part is.
+		evictions := evictionRules(withoutGuardedLimit(have.Config))
+		full := fullStream(have.State, usableLimits(have.Config))
+		switch err := checkLossless(have.Config, want); {
+		case len(evictions) > 0: // checkLossless refuses these too, but would name only the first
+			report.ParkedBounds = append(report.ParkedBounds, evictions...)
+		case err != nil:
+			report.ParkedErr = errors.Join(report.ParkedErr, err)
+		case full != "":
+			v.reportFullStream(want.Name, full)
+		}
+		if want.Name == n.parkedStream() {
+			report.ParkedRetention = have.Config.MaxAge
+			v.inspectParked(ctx, report, src, lookup.stream)
+		}
+	}
+}
+
+// testWrite stores a message in one of Holdfast's streams and removes it, once for each survey. Only a write reveals a
+// stream whose disk was full: it answers all other requests as if nothing was wrong.
+func (v *survey) testWrite(ctx context.Context, want jetstream.StreamConfig, stream jetstream.Stream) {
+	if v.writeTested[want.Name] {
+		return
+	}
+	v.writeTested[want.Name] = true
+	soon, cancel := context.WithTimeout(ctx, resendInterval) // a short wait, since such a stream never answers
+	defer cancel()
+	// Replace the wildcard of the stream's first subject: PREFIX.> becomes PREFIX.-, which no queue uses.
+	m := &nats.Msg{Subject: strings.TrimSuffix(want.Subjects[0], ">") + "-"}
+	err := v.conn.publish(soon, []outgoing{m}, want.Name)
+	if err == nil {
+		// Delete all messages of that subject, including any that an earlier test has left.
+		trial := &sequenceRange{conn: v.conn, stream: stream, filter: m.Subject, from: 1, to: math.MaxInt64, removable: true}
+		err = trial.clear(ctx)
+	}
+	switch {
+	case errors.Is(err, broker.ErrPermission):
+		v.result.Unknown = append(v.result.Unknown, "whether stream "+want.Name+" takes messages: "+err.Error())
+	case isOutOfStorage(err):
+		v.reportServerProcess(optional.OutOfStorage)
+	case errors.Is(err, broker.ErrUnknown): // the request got no answer
+		v.result.Trouble = append(v.result.Trouble, "stream "+want.Name+": it answers and stores nothing, so that nothing can be retried, held or parked in it; "+
+			"its disk was full, and it does not recover by itself: restart "+v.conn.process.String())
+	}
+}
+
+// reportServerProcess reports, once, a problem of the process that runs an embedded server, if it has one that would
+// explain symptom. Such a problem affects all streams, not just the two that are tested with a write.
+func (v *survey) reportServerProcess(symptom optional.Symptom) {
+	problem := v.conn.process.problem(symptom)
+	if problem == nil {
+		return
+	}
+	if text := "the embedded broker: " + problem.Error(); !slices.Contains(v.result.Trouble, text) {
+		v.result.Trouble = append(v.result.Trouble, text)
+	}
+}
+
+// reportFullStream reports a nearly full stream once, however many sources (the application's consumers) share it. full
+// is a phrase such as "has 95 of 100 messages".
+func (v *survey) reportFullStream(name, full string) {
+	text := "limit of stream " + name + ": it " + full + ", and nothing can be parked or held once it is full"
+	if !slices.Contains(v.result.Trouble, text) {
+		v.result.Trouble = append(v.result.Trouble, text)
+	}
+}
+
+// evictionRules are the rules by which a stream of ours removes copies.
+func evictionRules(have jetstream.StreamConfig) (list []string) {
+	if have.MaxAge > 0 {
+		list = append(list, fmt.Sprintf("stream %s drops messages after %v", have.Name, have.MaxAge))
+	}
+	if have.Discard == jetstream.DiscardOld && (have.MaxMsgs > 0 || have.MaxBytes > 0) {
+		list = append(list, fmt.Sprintf("stream %s drops its oldest messages at its limit (%d messages, %d bytes; -1 is none)", have.Name, have.MaxMsgs, have.MaxBytes))
+	}
+	// A queue's parked messages share one subject, and so do its due copies.
+	if have.MaxMsgsPerSubject > 0 && !have.DiscardNewPerSubject {
+		list = append(list, fmt.Sprintf("stream %s keeps %d messages of a queue and drops the older ones", have.Name, have.MaxMsgsPerSubject))
+	}
+	return list
+}
+
+// inspectParked counts a source's parked messages, and finds the age of the oldest.
+func (v *survey) inspectParked(ctx context.Context, report *broker.SourceSurvey, src source, stream jetstream.Stream) {
+	subject := v.broker.names.parkedSubject(src)
+	// request takes a name for errors, and the API subject on which to watch for a permission error.
+	info, err := request(ctx, v.conn, "parked of "+src.String(), "STREAM.INFO."+v.broker.names.parkedStream(), func(ctx context.Context) (*jetstream.StreamInfo, error) {
+		return stream.Info(ctx, jetstream.WithSubjectFilter(subject))
+	})
+	if err != nil {
+		report.Unknown = append(report.Unknown, "how much is parked: "+err.Error())
+		return
+	}
+	report.Parked = int(info.State.Subjects[subject])
+	if report.Parked == 0 {
+		return
+	}
+	parked := &sequenceRange{conn: v.conn, stream: stream, filter: subject, from: 1, to: info.State.LastSeq}
+	oldest, err := parked.next(ctx, 0) // the first after sequence 0
+	switch {
+	case err != nil:
+		report.Unknown = append(report.Unknown, "how old the oldest parked message is: "+err.Error())
+	case oldest != nil:
+		report.ParkedOldest = serverTime(info.TimeStamp).Sub(oldest.Time)
+	}
 }

@@ -2,7 +2,17 @@ package jetstream
 
 import (
 	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
 
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -53,4 +63,113 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		totals.DelayedOrHeld += int64(depth.Messages)
 	}
 	return totals, nil
+}
+
+// In a consumer's info, a message that has reached MaxDeliver or was terminated looks like an acknowledged one. So to
+// monitor a service that uses another client, the driver counts the server's advisories about its failures.
+
+const (
+	// An advisory's subject ends in CONSUMER.KIND.STREAM.NAME. These prefixes are for every kind, and for a nak (a
+	// negative acknowledgement, which asks for a redelivery).
+	anyAdvisoryPrefix = advisoryPrefix + "CONSUMER.*."
+	nakPrefix         = advisoryPrefix + "CONSUMER.MSG_NAKED."
+
+	// advisoryHistory is how long the counts are kept.
+	advisoryHistory = 2 * time.Minute
+)
+
+// advisoryCounter counts the recent advisories of one consumer, in buckets of a second.
+type advisoryCounter struct {
+	denied bool // this user may not subscribe to them
+
+	mu      sync.Mutex
+	seconds []advisorySecond
+	hasNaks bool // a nak was ever seen
+}
+
+type advisorySecond struct {
+	at              time.Time
+	naks, abandoned int64 // abandoned: terminated, or at MaxDeliver
+}
+
+// advisoryCounterOf returns the counter for subject. The first call subscribes, for as long as the connection lasts. A
+// missing permission is no error: the counter is then marked as denied, and stays empty.
+func (c *conn) advisoryCounterOf(ctx context.Context, subject string) (*advisoryCounter, error) {
+	c.advisoriesMu.Lock()
+	defer c.advisoriesMu.Unlock()
+	if known := c.advisories[subject]; known != nil {
+		return known, nil
+	}
+	counter := &advisoryCounter{}
+	subscription, err := c.nc.Subscribe(subject, counter.add)
+	if err != nil {
+		return nil, classify("subscribe to advisories", err)
+	}
+	err = c.checkSubscribePermission(ctx, subject)
+	counter.denied = errors.Is(err, broker.ErrPermission)
+	if err != nil && !counter.denied {
+		_ = subscription.Unsubscribe()
+		return nil, err
+	}
+	c.advisories[subject] = counter
+	return counter, nil
+}
+
+// add counts one advisory. Whenever it begins a new bucket, it drops those that are too old.
+func (a *advisoryCounter) add(m *nats.Msg) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.seconds) == 0 || time.Since(a.seconds[len(a.seconds)-1].at) >= time.Second {
+		a.seconds = slices.DeleteFunc(a.seconds, func(s advisorySecond) bool { return time.Since(s.at) > advisoryHistory })
+		a.seconds = append(a.seconds, advisorySecond{at: time.Now()})
+	}
+	last := &a.seconds[len(a.seconds)-1]
+	switch {
+	case strings.HasPrefix(m.Subject, nakPrefix):
+		last.naks++
+		a.hasNaks = true
+	case strings.HasPrefix(m.Subject, maxDeliveriesPrefix):
+		last.naks-- // naks stands for redeliveries, and the message's final nak causes none
+		last.abandoned++
+	case strings.HasPrefix(m.Subject, terminatedPrefix):
+		last.abandoned++
+	}
+}
+
+// count returns how many deliveries were repeated, and how many messages were given up, in the period that ends at
+// end.
+func (a *advisoryCounter) count(info *jetstream.ConsumerInfo, end time.Time, period time.Duration) (repeated, abandoned int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, bucket := range a.seconds {
+		if age := end.Sub(bucket.at); age >= 0 && age < period+time.Second { // at is the start of a bucket's second
+			repeated += bucket.naks
+			abandoned += bucket.abandoned
+		}
+	}
+	// A client that never naks lets its failures time out. That has no advisory, and with a subject filter the sequences
+	// do not show it either. So estimate that each message which keeps failing is repeated once in each AckWait.
+	cfg := info.Config
+	neverNaks := !a.hasNaks && !a.denied // without the permission, naks would go unseen
+	hasFixedWait := len(cfg.BackOff) == 0 && cfg.AckWait > 0
+	if neverNaks && hasFixedWait {
+		looping := min(info.NumRedelivered, info.NumAckPending) // at most so many are both repeated and unfinished
+		repeated = int64(math.Ceil(float64(looping) * period.Seconds() / cfg.AckWait.Seconds()))
+	}
+	return max(repeated, 0), abandoned // add may have subtracted a nak that was never sent, or is outside the period
+}
+
+// addAdvisories lets totals report the recent failures of a consumer that uses another client. subject matches all of
+// that consumer's advisories. The monitoring server, holdfast serve, reads those failures.
+func (c *conn) addAdvisories(ctx context.Context, totals *optional.Totals, subject string, info *jetstream.ConsumerInfo) error {
+	counter, err := c.advisoryCounterOf(ctx, subject)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	totals.Recent = func(within time.Duration) (int64, int64) { return counter.count(info, now, within) }
+	if counter.denied {
+		totals.Warning = "failures may count as done, because serve may not subscribe to " + subject
+	}
+	return nil
 }

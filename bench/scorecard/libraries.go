@@ -64,7 +64,7 @@ var libraries = []library{
 	},
 	{
 		name: "sidecar", title: "Holdfast sidecar", ours: true, arguments: quorum, envelope: plain,
-		command:        strings.Fields("./holdfast-command consume --queue orders --exec ./worker --worker --concurrency 10 --ladder 1s,1s,1s,1s,1s --hold 30s"),
+		command:        strings.Fields("./holdfast-command consume --queue orders --exec ./worker --worker --concurrency 10 --backoff 1s,1s,1s,1s,1s --hold 30s"),
 		serviceCommand: strings.Fields("./holdfast-command consume --queue $QUEUE --exec ./worker --worker --concurrency 10 --health-url $LEDGER" + healthPath),
 		defaultCommand: strings.Fields("./holdfast-command consume --queue $QUEUE --exec ./worker --worker --concurrency 10"),
 		settings: "`holdfast consume --worker` with ten worker processes, so a crash ends only one of them. " +

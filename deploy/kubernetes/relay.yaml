@@ -73,7 +73,7 @@ spec:
           command: [/holdfast]
           args:
             - relay
-            - --health-addr=:9464
+            - --listen=:9464
             - --grace=10s
             - --log=json
           env:

@@ -155,7 +155,7 @@ spec:
           command: [/holdfast]
           args:
             - consume
-            - --health-addr=:9464
+            - --listen=:9464
             - --grace=20s
             - --release=1.43.0
             - --log=json

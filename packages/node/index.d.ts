@@ -69,8 +69,6 @@ export interface AppOptions {
   serveRequired?: boolean | string | undefined;
   /** Parks into the one queue that all consumers share. */
   shared?: boolean | string | undefined;
-  /** A second name of `listen`. */
-  healthAddr?: string | undefined;
   yes?: boolean | string | undefined;
   [flag: string]: Value | Logger | StoreOptions;
 }

@@ -102,7 +102,7 @@ func TestSidecar_sits_out_an_outage(t *testing.T) {
 		s.publish("shop", "orders.created", orders(1000)...)
 		service, health := newHTTPService(t), testenv.FreeAddress(t)
 		r, _ := s.start("\x00", "consume", "--queue", queue, "--http", "http://"+service.address, "--concurrency", "20",
-			"--health-addr", health, "--until-idle", "2s")
+			"--listen", health, "--until-idle", "2s")
 		s.eventually(func() bool { return notReadyReason(health) == "outage" })
 		s.wantDepth(queue, 1000) // all went back
 		service.start()
@@ -126,7 +126,7 @@ func TestSidecar_waits_for_its_command(t *testing.T) {
 		s.publish("shop", "orders.created", orders(200)...)
 		command, health := filepath.Join(t.TempDir(), "handle-order"), testenv.FreeAddress(t)
 		r, _ := s.start("\x00", "consume", "--queue", queue, "--exec", command+" --fast", "--concurrency", "4",
-			"--health-addr", health, "--until-idle", "2s")
+			"--listen", health, "--until-idle", "2s")
 		s.eventually(func() bool { return notReadyReason(health) == "outage" })
 		s.wantDepth(queue, 200)
 		s.must(os.WriteFile(command+".new", []byte("#!/bin/sh\n[ \"$HOLDFAST_ATTEMPT\" = 1 ]\n"), 0o700))
@@ -145,7 +145,7 @@ func TestSidecar_parks_what_kills_its_target(t *testing.T) {
 		service, health := newHTTPService(t), testenv.FreeAddress(t)
 		service.start()
 		r, _ := s.start("\x00", "consume", "--queue", queue, "--http", "http://"+service.address, "--concurrency", "8",
-			"--health-addr", health, "--ladder", "100ms,200ms,300ms,400ms", "--until-idle", "2s")
+			"--listen", health, "--backoff", "100ms,200ms,300ms,400ms", "--until-idle", "2s")
 		ended := make(chan struct{})
 		go func() { defer close(ended); s.wait(r) }()
 		s.eventually(func() bool { // whoever supervises the service starts it again

@@ -170,7 +170,7 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 		s.publish("", dlq, order("o-4", "4"))
 		s.wantDepth(dlq, 4)
 
-		look := []string{"--from", dlq, "--accept-charge"}
+		look := []string{"--from", dlq, "--allow-side-effects"}
 		s.want(s.holdfast(append([]string{"parked", queue, "--messages"}, look...)...), testenv.ExitOK,
 			": 4 messages", "3  no error was recorded: rejected, from "+queue, "1  no error was recognised", "orders.invited")
 		s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), testenv.ExitOK, `rejected from queue "billing-service.orders", 1 times`, `key "orders.created"`)
@@ -261,7 +261,7 @@ func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 		s.attach()
 		s.park(1, 20)
 		s.wantDepth(parked, 20)
-		consumer, attached := s.start("attached", "consume", "--queue", queue, "--ladder", "none",
+		consumer, attached := s.start("attached", "consume", "--queue", queue, "--backoff", "none",
 			"--exec", `case $(cat) in *order-7*) echo no such customer >&2; exit 65;; *order-8*) echo bank down >&2; exit 65;; esac`)
 		<-attached
 		r := s.holdfast("replay", queue, "--wait")

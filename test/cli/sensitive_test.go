@@ -12,7 +12,7 @@ func TestSensitiveKeys_survive_retries(t *testing.T) {
 		s.declareSource(nil)
 		s.publish("shop", "orders.created", order("o-1", "1"))
 		s.publish("shop", "orders.invited", order("o-2", "a token"))
-		r := s.holdfast("consume", "--queue", queue, "--exec", "exit 1", "--ladder", "100ms", "--sensitive-keys", "*.invited", "--until-idle", "3s")
+		r := s.holdfast("consume", "--queue", queue, "--exec", "exit 1", "--backoff", "100ms", "--sensitive-keys", "*.invited", "--until-idle", "3s")
 		s.want(r, testenv.ExitOK, "delayed 2, held 0, parked 1, discarded 1")
 		s.wantDepth(parked, 1)
 	})

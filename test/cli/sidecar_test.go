@@ -72,7 +72,7 @@ func TestSidecar_http(t *testing.T) {
 			order("after", `{"status":429,"retry":"1"}`),
 			order("override", `{"status":200,"verdict":"park"}`),
 			order("drop", `{"status":200,"verdict":"discard"}`))
-		r := s.holdfast("consume", "--queue", queue, "--http", server.URL, "--ladder", "100ms,1s", "--hold", "1h", "--until-idle", "3s")
+		r := s.holdfast("consume", "--queue", queue, "--http", server.URL, "--backoff", "100ms,1s", "--hold", "1h", "--until-idle", "3s")
 		s.want(r, testenv.ExitOK, "done 2,", "held 1, parked 3, discarded 1, given back 0, in flight 0")
 
 		r = s.holdfast("parked", queue, "--messages")
@@ -153,7 +153,7 @@ func TestSidecar_answers_and_the_operator_answers_later(t *testing.T) {
 		s.publish("shop", "orders.asked", request("r-1"), request("bad"))
 		// Replies go through the default exchange, which a service account may
 		// not use unless it is granted.
-		r, _ := s.startAs(s.admin, "\x00", "consume", "--queue", queue, "--request", "--ladder", "100ms", "--until-idle", "2s",
+		r, _ := s.startAs(s.admin, "\x00", "consume", "--queue", queue, "--request", "--backoff", "100ms", "--until-idle", "2s",
 			"--exec", `[ "$HOLDFAST_MESSAGE_ID" != bad ] || exit 1; printf 42`)
 		s.wait(r)
 		s.want(r, testenv.ExitOK, "done 1, delayed 1, held 0, parked 1")

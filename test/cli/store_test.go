@@ -184,7 +184,7 @@ func TestStore_a_fix_that_is_not_out_costs_one_message(t *testing.T) {
 	s.fail(30)
 	s.deploy(func(string) error { return errBank }) // the plan waits for a retry only as long as its patience
 	s.runLine("plan new bank --patience 10s --why 'is the bank back?'", testenv.ExitOK)
-	stopped := s.runLine("plan start 1 --watch", testenv.ExitFailedAgain, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
+	stopped := s.runLine("plan start 1 --wait", testenv.ExitFailedAgain, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
 	s.wantCalls(1)
 	s.deploy(func(string) error { return library.Park(errors.New("no such account")) })
 	s.runLine(suggestion(stopped, "plan start"), testenv.ExitFailedOtherwise, "no such account", "to go 28")
@@ -210,7 +210,7 @@ func TestStore_tells_what_became_of_each_message(t *testing.T) {
 		p, _ := s.store.Plans.Get(t.Context(), 1)
 		return p.Stage.Final() && p.Fates[failures.Done] == 1
 	})
-	s.runLine("plan show 1 --watch=1ms", testenv.ExitFailedAgain, "no news yet 1, done 1, failed again 1")
+	s.runLine("plan show 1 --wait=1ms", testenv.ExitFailedAgain, "no news yet 1, done 1, failed again 1")
 	s.runLine("plan show 1 --messages", testenv.ExitOK, `\n1 .* done`, `\n2 .* failed again, now message 4: bank answered 503`, `\n3 .* no news yet`)
 	s.runLine(suggestion(s.runLine("plan show 1 --troubled", testenv.ExitOK), "replay"), testenv.ExitOK, "would replay 1 stored message")
 	s.runLine("show 4", testenv.ExitOK, "the failed replay of message 2")
@@ -226,7 +226,7 @@ func TestStore_takes_a_discard_back(t *testing.T) {
 	s.runLine(suggestion(done, "plan undo"), testenv.ExitOK, "brought back 3 messages")
 	s.deploy(fixed)
 	s.runLine("plan new --all --why 'they were real'", testenv.ExitOK)
-	s.runLine("plan start 2 --watch", testenv.ExitOK, "done 3")
+	s.runLine("plan start 2 --wait", testenv.ExitOK, "done 3")
 }
 
 func TestStore_replays_in_one_command(t *testing.T) {

@@ -45,7 +45,7 @@ func TestStory(t *testing.T) {
 
 func (s *fixture) consume() *commandRun {
 	s.t.Helper()
-	return s.holdfast("consume", "--queue", queue, "--exec", handler, "--ladder", "100ms,200ms", "--hold", "1h", "--until-idle", "2s")
+	return s.holdfast("consume", "--queue", queue, "--exec", handler, "--backoff", "100ms,200ms", "--hold", "1h", "--until-idle", "2s")
 }
 
 func (s *fixture) checkBrowsing() {
@@ -55,7 +55,7 @@ func (s *fixture) checkBrowsing() {
 			"ago; parked\n", "ago; parked by the handler\n", "retrying: bank down", "holdfast resume ")
 		s.want(s.holdfast("parked", queue, "--messages"), testenv.ExitOK, "bad-2", "orders.created")
 	}
-	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--accept-charge"), testenv.ExitOK, ".hold: 3 messages", "3  bank down")
+	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--allow-side-effects"), testenv.ExitOK, ".hold: 3 messages", "3  bank down")
 	first := s.holdfast("peek", queue, "--limit", "2")
 	s.want(first, testenv.ExitOK, `{"kind":"bad"}`, "2 of 6 shown", `exchange "shop" key "orders.created"`)
 	if again := s.holdfast("peek", queue, "--limit", "2"); ids(again) != ids(first) {

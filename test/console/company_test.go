@@ -140,7 +140,7 @@ func TestANewServiceReachesOnlyItsTeam(t *testing.T) {
 		"stream":  {"--broker", kafka.URL + "?start=earliest", "--queue", topic + "/workers"},
 	}
 	for team, queue := range services {
-		c.start(append([]string{"consume", "--declare", "--health-addr", "127.0.0.1:0", "--http", c.url + "/service/" + team}, queue...)...)
+		c.start(append([]string{"consume", "--declare", "--listen", "127.0.0.1:0", "--http", c.url + "/service/" + team}, queue...)...)
 		must(t, c.command(append([]string{"publish", "--body", "order of " + team}, queue...)...).Run())
 	}
 	b.awaitText("the customer is unknown", topic)

@@ -35,7 +35,7 @@ func TestExitCodes(t *testing.T) {
 			"--manifest /does/not/exist":          "no such file",
 			"--management ftp://u:hush@h":         "user:password@host:15672",
 			"--password-env HOLDFAST_NO_SUCH_ONE": "is not set",
-			"--ladder 9":                          "not a duration",
+			"--backoff 9":                         "not a duration",
 			"--watch --junit x":                   "none of the others can be",
 		} {
 			e := c.runDoctor(strings.Fields(line)...)

@@ -42,7 +42,7 @@ func TestCommands_replay_an_own_dead_letter_without_an_origin(t *testing.T) {
 	t.Parallel()
 	s, _ := newOrders(t, counting)
 	s.fill(t, "orders-dead", 1, map[string]string{"tenant": "7"})
-	s.command(t, "replay orders --yes --accept-charge", "replayed 1,")
+	s.command(t, "replay orders --yes --allow-side-effects", "replayed 1,")
 }
 
 func TestCommands_publish_reaches_a_plain_subscriber_or_says_that_it_does_not(t *testing.T) {

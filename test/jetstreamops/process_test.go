@@ -60,7 +60,7 @@ func (v *service) startSidecar() (stop func()) {
 		}
 	}))
 	v.Cleanup(server.Close)
-	return v.start("consume --queue ORDERS/billing --brake 0 --log-level error --http " + server.URL + " --health-addr " + testenv.FreeAddress(v))
+	return v.start("consume --queue ORDERS/billing --brake 0 --log-level error --http " + server.URL + " --listen " + testenv.FreeAddress(v))
 }
 
 // console is a running holdfast console.

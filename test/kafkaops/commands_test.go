@@ -103,7 +103,7 @@ func TestStore_replays_by_a_plan_with_receipts_and_gives_back(t *testing.T) {
 		stop := s.serve("queues: [$Q]", 6)
 		s.awaitDepth(s.parked, 0)
 		s.run(testenv.ExitOK, "plan new --all --limit 4 --why fixed")
-		s.run(testenv.ExitOK, "plan start 1 --yes --watch", "done 4")
+		s.run(testenv.ExitOK, "plan start 1 --yes --wait", "done 4")
 		s.awaitDone(v, 4)
 		s.records(s.topic, 6)
 		stop()

@@ -84,7 +84,7 @@ func TestDeadLetters_are_grouped_and_replayed(t *testing.T) {
 			onEachKafka(t, func(s *site) {
 				letters := s.fillDeadLetters(file)
 				s.commit(s.name+"-mail", 0)
-				s.run(testenv.ExitOK, "parked --from $T-dlt --newer-than 1h", causes...)
+				s.run(testenv.ExitOK, "parked --from $T-dlt --since 1h", causes...)
 				s.run(testenv.ExitOK, "replay --from $T-dlt --yes", "every group that reads", s.name+"-mail")
 				if file == "spring-retryable-topic" { // its first and last letter are of one record
 					letters = letters[:4]

@@ -30,7 +30,7 @@ func TestReplay_leaves_a_held_record_that_its_consumer_is_returning(t *testing.T
 		}))
 		s.Cleanup(server.Close)
 		s.produce(orders(s.topic, 1)...)
-		s.start("consume --queue $Q --ladder 100ms --hold 1s --exhausted hold --brake 0 --timeout 5m --log-level error --http " + server.URL)
+		s.start("consume --queue $Q --backoff 100ms --hold 1s --exhausted hold --brake 0 --timeout 5m --log-level error --http " + server.URL)
 		s.eventually("the hold has ended", func() bool { return calls.Load() == callAfterHold })
 
 		s.run(testenv.ExitOK, "replay $Q --yes", "returns them itself", "!replayed 1")

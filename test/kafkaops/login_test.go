@@ -167,7 +167,7 @@ func TestProvision_is_enough_for_users_who_may_create_nothing(t *testing.T) {
 	s.fillDeadLetters("connect")
 	s.serve("queues: [$Q], dead_letters: [$T-dlt]", 5)
 	s.run(testenv.ExitOK, "plan new --all --why fixed")
-	s.run(testenv.ExitOK, "plan start 1 --yes --watch", "done 5")
+	s.run(testenv.ExitOK, "plan start 1 --yes --wait", "done 5")
 	s.awaitDone(v, 4) // the six have four keys
 }
 

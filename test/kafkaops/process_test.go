@@ -79,7 +79,7 @@ func (s *site) startService(status int32, flags ...string) *service {
 		v.done.Store(r.Header.Get("Holdfast-Key"), string(body))
 	}))
 	s.Cleanup(server.Close)
-	v.stop = s.start(fmt.Sprintf("consume --queue $Q --http %s --ladder 100ms --brake 0 --log-level error --health-addr %s %s", server.URL, health, strings.Join(flags, " ")))
+	v.stop = s.start(fmt.Sprintf("consume --queue $Q --http %s --backoff 100ms --brake 0 --log-level error --listen %s %s", server.URL, health, strings.Join(flags, " ")))
 	return v
 }
 

@@ -78,7 +78,7 @@ func TestList_works_with_the_store(t *testing.T) {
 		s.serve("queues: ['$Q']", 6)
 		s.run(testenv.ExitOK, "parked $Q", "the bank is down")
 		s.run(testenv.ExitOK, "plan new --all --why fixed")
-		s.run(testenv.ExitOK, "plan start 1 --yes --watch", "done 6")
+		s.run(testenv.ExitOK, "plan start 1 --yes --wait", "done 6")
 		s.awaitDone(v, 6)
 	})
 }
@@ -95,7 +95,7 @@ func TestList_parks_no_secret_of_one_topic(t *testing.T) {
 func TestList_returns_its_copies_after_a_rollback(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.readList()
-		v := s.startService(http.StatusInternalServerError, "--ladder", "1h")
+		v := s.startService(http.StatusInternalServerError, "--backoff", "1h")
 		retry := strings.TrimSuffix(s.parked, "parked") + "retry"
 		s.awaitDepth(retry, 6)
 		v.stop()
@@ -114,7 +114,7 @@ func TestList_returns_its_copies_after_a_rollback(t *testing.T) {
 func TestSidecar_joins_no_group_before_its_service_answers(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		health := testenv.FreeAddress(s)
-		s.start("consume --queue $Q --http http://" + testenv.FreeAddress(s) + " --log-level warn --health-addr " + health)
+		s.start("consume --queue $Q --http http://" + testenv.FreeAddress(s) + " --log-level warn --listen " + health)
 		s.awaitPage("http://"+health+"/ready", "outage")
 		groups, err := s.admin.DescribeGroups(s.Context(), s.group)
 		s.must(err)

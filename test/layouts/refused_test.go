@@ -84,7 +84,7 @@ func (s *site) wantRefusedAnnounced(url, setting string, fill func(name string) 
 		return yes
 	}
 	buggy, refusing := fill("buggy"), fill("refusing")
-	for queue, flags := range map[string][]string{buggy: {server.URL + "/buggy", "--ladder", "1h"}, refusing: {server.URL}} {
+	for queue, flags := range map[string][]string{buggy: {server.URL + "/buggy", "--backoff", "1h"}, refusing: {server.URL}} {
 		health := testenv.FreeAddress(s)
 		s.start(append([]string{"consume", "--queue", queue, "--listen", health, "--log-level", "warn", "--http"}, flags...)...)
 		s.eventually("the service is failing", func() bool { return strings.Contains(get(health, "/health"), `"failing"`) })
@@ -126,7 +126,7 @@ func TestServe_announces_a_flood_of_retries_as_failing(t *testing.T) {
 			s.publish("", "orders", nil)
 		}
 		health := testenv.FreeAddress(s)
-		s.start("consume", "--queue", "orders", "--listen", health, "--log-level", "warn", "--http", server.URL, "--ladder", "1h")
+		s.start("consume", "--queue", "orders", "--listen", health, "--log-level", "warn", "--http", server.URL, "--backoff", "1h")
 		s.eventually("the service is failing", func() bool { return strings.Contains(get(health, "/health"), `"failing"`) })
 		s.serve(fmt.Sprintf("store: {url: 'sqlite:failures.db'}\nwebhook: {url: %q}\nbrokers:\n  default: {url: %q, namespace: %s, queues: [orders], management: %q}\n",
 			server.URL+"/hook", s.url, s.namespace, r.ManagementURL))

@@ -32,13 +32,13 @@ var entryPoints = map[string]func(*site) string{
 	"replay": func(s *site) string { return s.move("replay", append(s.selection(), fmt.Sprint("--rate=", s.rate))...) },
 	"edit": func(s *site) (said string) {
 		for range s.failed {
-			said += s.move("edit", s.queue, "#1", "--from", s.from, "--accept-charge", "--set-header=mended=yes")
+			said += s.move("edit", s.queue, "#1", "--from", s.from, "--allow-side-effects", "--set-header=mended=yes")
 		}
 		return said
 	},
 	"import": func(s *site) string {
 		s.holdfast(append([]string{"export", "--file=export.jsonl"}, s.selection()...)...)
-		return s.move("import", "export.jsonl", "--accept-charge", "--to-queue", s.target())
+		return s.move("import", "export.jsonl", "--allow-side-effects", "--to-queue", s.target())
 	},
 	"resume":    func(s *site) string { return s.move("resume", s.queue) },
 	"discard":   func(s *site) string { return s.move("discard", s.selection()...) },

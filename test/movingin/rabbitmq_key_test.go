@@ -15,9 +15,9 @@ func TestRabbitMQ_copies_return_with_their_key(t *testing.T) {
 			body, flags, command string
 			canaryStays          bool // only a consumer returns a hold
 		}{
-			"a retry":        {body: "retry", flags: "--ladder 3s"},
-			"a held message": {body: "hold", flags: "--ladder 3s --hold 1s --laps 100", canaryStays: true},
-			"a resumed one":  {body: "hold", flags: "--ladder 3s", command: "resume orders"},
+			"a retry":        {body: "retry", flags: "--backoff 3s"},
+			"a held message": {body: "hold", flags: "--backoff 3s --hold 1s --laps 100", canaryStays: true},
+			"a resumed one":  {body: "hold", flags: "--backoff 3s", command: "resume orders"},
 		} {
 			t.Run(name, func(t *testing.T) {
 				s := newSharedQueueSite(t, server)
@@ -39,7 +39,7 @@ func TestRabbitMQ_copies_return_with_their_key(t *testing.T) {
 func TestRabbitMQ_keyed_copies_keep_their_count_and_origin(t *testing.T) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
 		s := newSharedQueueSite(t, server)
-		s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "100ms,100ms,1h")
+		s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--backoff", "100ms,100ms,1h")
 		s.sendFailing("retry")
 		s.awaitMessages("holdfast.retry.3600000-keyed.orders", 1)
 		s.run(testenv.ExitOK, "peek --from holdfast.retry.3600000-keyed.orders -o json --allow-side-effects", `"key":"`+orderKey+`"`, `"attempt":4`) // 4.2 counts the look
@@ -50,7 +50,7 @@ func TestRabbitMQ_keyed_copies_keep_their_count_and_origin(t *testing.T) {
 func TestRabbitMQ_a_keyed_copy_survives_its_queue(t *testing.T) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
 		s := newSharedQueueSite(t, server)
-		stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "3s")
+		stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--backoff", "3s")
 		s.sendFailing("retry")
 		s.awaitMessages("holdfast.retry.3000-keyed.orders", 1)
 		_, err := s.channel().QueueDelete("orders", false, false, false)
@@ -68,14 +68,14 @@ func TestRabbitMQ_a_hold_keeps_its_key_without_the_setting(t *testing.T) {
 		for _, returner := range []string{"resume", "another replica"} {
 			t.Run(returner, func(t *testing.T) {
 				s := newSharedQueueSite(t, server)
-				stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "3s")
+				stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--backoff", "3s")
 				s.sendFailing("hold")
 				stop()
 				s.startOldRelease()
 				if returner == "resume" {
 					s.run(testenv.ExitOK, "resume orders --broker "+s.plainURL)
 				} else {
-					s.cli.Start(strings.Fields("consume --queue orders --ladder 3s --hold 1s --laps 100 --http " + s.endpoint + " --broker " + s.plainURL)...)
+					s.cli.Start(strings.Fields("consume --queue orders --backoff 3s --hold 1s --laps 100 --http " + s.endpoint + " --broker " + s.plainURL)...)
 				}
 				s.awaitEachOnce()
 			})
@@ -86,7 +86,7 @@ func TestRabbitMQ_a_hold_keeps_its_key_without_the_setting(t *testing.T) {
 func TestRabbitMQ_a_hold_stays_if_it_would_lose_its_key(t *testing.T) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
 		s := newSharedQueueSite(t, server)
-		stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "3s")
+		stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--backoff", "3s")
 		s.sendFailing("hold")
 		stop()
 		const allButKeyed = `^(orders.*|amq\..*|holdfast|holdfast\.(return|unrouted|re(try|play)\..*))$`
@@ -94,7 +94,7 @@ func TestRabbitMQ_a_hold_stays_if_it_would_lose_its_key(t *testing.T) {
 		s.run(testenv.ExitUnreachable, "resume orders --broker "+limited, "holdfast.return-keyed.orders")
 		s.awaitMessages("orders.hold", 1)
 
-		replica := s.cli.Command(t.Context(), strings.Fields("consume --queue orders --ladder 3s --hold 1s --http "+s.endpoint+" --broker "+limited)...)
+		replica := s.cli.Command(t.Context(), strings.Fields("consume --queue orders --backoff 3s --hold 1s --http "+s.endpoint+" --broker "+limited)...)
 		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 		must(t, err)
 		defer log.Close()

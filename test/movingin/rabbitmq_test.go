@@ -201,7 +201,7 @@ func TestRabbitMQ_a_strict_order_adds_no_argument(t *testing.T) {
 func TestRabbitMQ_a_transient_queue(t *testing.T) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
 		s := newRabbitSite(t, server)
-		const consume = "consume --queue orders --exec true --ladder none --until-idle 1s --declare --transient-queue"
+		const consume = "consume --queue orders --exec true --backoff none --until-idle 1s --declare --transient-queue"
 		s.run(testenv.ExitUsage, consume, "needs --exact")
 		s.run(testenv.ExitUsage, consume+" --exact --queue-arg x-expires", "NAME=VALUE")
 		s.run(testenv.ExitUsage, consume+" --exact --queue-type quorum", "only a classic queue")

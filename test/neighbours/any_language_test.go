@@ -111,7 +111,7 @@ func (s *scene) behindSidecar(file string, env []string, args ...string) string 
 		return err == nil && conn.Close() == nil
 	})
 	service := "http://" + address + "/"
-	s.start(s.command("consume", "--queue", queue, "--http", service, "--ladder", "none"))
+	s.start(s.command("consume", "--queue", queue, "--http", service, "--backoff", "none"))
 	return service
 }
 

@@ -89,7 +89,7 @@ func TestOnlyTheSidecarSeesTheException(t *testing.T) {
 				t.Errorf("a malformed body gets %d %s", status, page)
 			}
 			s.holdfast("publish", "--queue", queue, "--body", `{"id":1}`, "--timeout", "1m")
-			sidecar := s.command("consume", "--queue", queue, "--http", url, "--ladder", "none")
+			sidecar := s.command("consume", "--queue", queue, "--http", url, "--backoff", "none")
 			sidecar.Env = append(sidecar.Env, "HOLDFAST_SIDECAR_TOKEN="+token)
 			s.start(sidecar)
 			s.awaitParked(1, queue)

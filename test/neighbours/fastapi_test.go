@@ -26,7 +26,7 @@ func TestFastAPIHasOnlyItsBadOrdersParked(t *testing.T) {
 	url := "http://" + address + "/"
 	s.await("uvicorn answers", func() bool { return get(t, url+"paid", new(any)) == nil })
 	s.publish()
-	s.start(s.command("consume", "--queue", queue, "--http", url, "--ladder", "none"))
+	s.start(s.command("consume", "--queue", queue, "--http", url, "--backoff", "none"))
 	paid := func() (ids []int) {
 		must(t, get(t, url+"paid", &ids))
 		return ids

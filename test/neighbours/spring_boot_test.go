@@ -42,7 +42,7 @@ func TestTheSpringBootControllerBillsEachOrderOnce(t *testing.T) {
 	s.holdfast("migrate", "--store", at.String())
 	s.publishPricedOrders()
 	// With this delay, only the controller's verdict can park an order in time.
-	s.start(s.command("consume", "--queue", queue, "--http", s.startSpringBoot(at), "--ladder", "10m"))
+	s.start(s.command("consume", "--queue", queue, "--http", s.startSpringBoot(at), "--backoff", "10m"))
 	numbers := func(query string) (all []int) {
 		must(t, db.Raw(query).Scan(&all).Error)
 		return all

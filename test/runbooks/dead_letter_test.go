@@ -55,7 +55,7 @@ func TestRetriesThatCouldNotReturn(t *testing.T) {
 	for _, name := range []string{other, queue} {
 		tried := filepath.Join(t.TempDir(), "tried")
 		failOnce := "if mkdir " + tried + "; then exit 1; fi; " + done.handler()
-		d.start(nil, "consume", "--queue", name, "--declare", "--ladder", "1s", "--exec", failOnce).becomesReady()
+		d.start(nil, "consume", "--queue", name, "--declare", "--backoff", "1s", "--exec", failOnce).becomesReady()
 	}
 	for _, name := range []string{other, queue} {
 		d.must(d.ch.QueueUnbind(name, name, "holdfast.return", nil))

@@ -31,7 +31,7 @@ var serving = regexp.MustCompile(`address=(\S+)`)
 func (d *fixture) start(env map[string]string, args ...string) *service {
 	d.Helper()
 	s := &service{d: d, ready: make(chan struct{})}
-	s.cmd = exec.Command(filepath.Join(tools, "holdfast"), append(args, "--health-addr", "127.0.0.1:0")...)
+	s.cmd = exec.Command(filepath.Join(tools, "holdfast"), append(args, "--listen", "127.0.0.1:0")...)
 	s.cmd.Env = d.environment()
 	for name, value := range env {
 		s.cmd.Env = append(s.cmd.Env, name+"="+value)
@@ -109,7 +109,7 @@ func (e effects) count(text string) int {
 // consume starts the queue's consumer with this command as its handler.
 func (d *fixture) consume(command string, more ...string) *service {
 	d.Helper()
-	s := d.start(nil, append([]string{"consume", "--queue", queue, "--ladder", "none", "--exec", command}, more...)...)
+	s := d.start(nil, append([]string{"consume", "--queue", queue, "--backoff", "none", "--exec", command}, more...)...)
 	s.becomesReady()
 	return s
 }

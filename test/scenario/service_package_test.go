@@ -41,7 +41,7 @@ func (s *service) packageSettings() string {
 		name, value, _ := strings.Cut(flag, " ")
 		name = strings.ReplaceAll(name, "-", "_")
 		switch {
-		case name == "ladder":
+		case name == "backoff":
 			settings[name] = strings.Split(value, ",")
 		case value == "":
 			settings[name] = true

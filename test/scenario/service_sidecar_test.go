@@ -26,7 +26,7 @@ func (s *service) sidecar(target ...string) *exec.Cmd {
 	}
 	args := []string{"consume", "--queue", s.config.Queue, "--concurrency", strconv.Itoa(concurrency)}
 	if !s.onDefaults() {
-		args = append(args, "--ladder", strings.Join(ladder, ","), "--laps", strconv.Itoa(s.policy.Laps), "--brake", fmt.Sprint(s.brake.Share))
+		args = append(args, "--backoff", strings.Join(ladder, ","), "--laps", strconv.Itoa(s.policy.Laps), "--brake", fmt.Sprint(s.brake.Share))
 	}
 	if s.healthCheck {
 		health := httptest.NewServer(http.HandlerFunc(s.serveHealth)) // it ends with the process

@@ -80,6 +80,6 @@ func TestMainJobOnTheEmbeddedBroker(t *testing.T) {
 		h.run(testenv.ExitOK, consume)
 		return service.hasBilled(map[int]int{0: 1, 1: 1, 2: 1, 3: 1})
 	})
-	h.run(testenv.ExitOK, "plan show 1 --watch")
+	h.run(testenv.ExitOK, "plan show 1 --wait")
 	p.stop()
 }

@@ -309,7 +309,7 @@ func (s *deployment) serve(program string) (stop func()) {
 
 func (s *deployment) relay(program string) (stop func()) {
 	s.t.Helper()
-	return s.start(program, "relay", "--health-addr", "/ready")
+	return s.start(program, "relay", "--listen", "/ready")
 }
 
 // awaitStored waits until n messages of the failure store are in a state, and the broker has no parked ones.

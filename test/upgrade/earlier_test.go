@@ -147,7 +147,7 @@ func finishWork(s *deployment) {
 		s.run(testenv.ExitOK, "groups show "+broker.Fingerprint(declined.Error()), "payments") // the same error still gets the stored id
 		s.run(testenv.ExitOK, "audit --plan 1", "anna", "fixed")
 		s.run(testenv.ExitOK, "plan new 4711 id:stored --why upgraded")
-		s.run(testenv.ExitOK, "plan start 2 --watch")
+		s.run(testenv.ExitOK, "plan start 2 --wait")
 		s.run(testenv.ExitOK, "store status --recount")
 	}
 	s.transact(func(ctx context.Context, tx transaction) error {

@@ -44,7 +44,7 @@ func (s *deployment) failThroughSidecar(program string, total int64, orders ...s
 	}))
 	defer service.Close()
 	s.runAs(program, testenv.ExitOK, "migrate")
-	defer s.start(program, fmt.Sprintf("consume --queue %s --http %s --brake 0", s.queue, service.URL), "--health-addr", "/ready")()
+	defer s.start(program, fmt.Sprintf("consume --queue %s --http %s --brake 0", s.queue, service.URL), "--listen", "/ready")()
 	defer s.serve(program)()
 	for _, order := range orders {
 		s.publish(order)

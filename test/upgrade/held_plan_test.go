@@ -90,7 +90,7 @@ func (s *deployment) finishHeldPlan() {
 		handled <- string(m.Body)
 		return nil
 	}})
-	s.run(testenv.ExitOK, "plan show 1 --watch", "finished")
+	s.run(testenv.ExitOK, "plan show 1 --wait", "finished")
 	testenv.Eventually(t, waitTimeout, "each message is handled", func() bool { return len(handled) >= 1+recordedHeld })
 	plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
 	if err != nil || plan.Fates[failures.Done]+plan.Held.Gone != 1+recordedHeld {

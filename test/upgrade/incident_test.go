@@ -79,7 +79,7 @@ func (s *deployment) finishIncident() {
 	})
 	s.run(testenv.ExitOK, "plan deployed "+s.queue+" 2.0.0")
 	s.awaitStored(failures.Done, 1)
-	s.run(testenv.ExitOK, "plan show 1 --watch")
+	s.run(testenv.ExitOK, "plan show 1 --wait")
 	stopConsumer()
 	wait()
 	s.run(testenv.ExitOK, "store status --recount") // it fails unless a serve runs

@@ -126,7 +126,7 @@ func (k *kafkaDeployment) finishWork() {
 	defer k.serve(current)()
 	k.awaitStored(failures.Waiting, 2)
 	k.run(testenv.ExitOK, "plan new declined --why upgraded")
-	k.run(testenv.ExitOK, "plan start 1 --watch")
+	k.run(testenv.ExitOK, "plan start 1 --wait")
 	expect(
 		"dead: attempt 1, lap 0, redelivered true",
 		"delayed: attempt 2, lap 0, redelivered true",

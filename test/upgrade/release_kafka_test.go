@@ -27,8 +27,8 @@ func (k *kafkaDeployment) rollUnderLoad(previous string) {
 	started := 0
 	start := func(program string) (stop func()) {
 		started++
-		line := fmt.Sprintf("consume --queue %s --http %s/pod%d --ladder 2s --hold 2s --concurrency 8 --brake 0", k.queue, endpoint.URL, started)
-		return k.start(program, line, "--health-addr", "/ready")
+		line := fmt.Sprintf("consume --queue %s --http %s/pod%d --backoff 2s --hold 2s --concurrency 8 --brake 0", k.queue, endpoint.URL, started)
+		return k.start(program, line, "--listen", "/ready")
 	}
 	replay := "replay --no-store --yes " + k.queue
 	pods := []func(){start(previous), start(previous), start(previous)}

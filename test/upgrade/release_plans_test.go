@@ -28,9 +28,9 @@ func (s *deployment) editBeside(previous string) {
 	s.runAs(previous, testenv.ExitOK, "plan pause 1")
 	s.runAs(previous, testenv.ExitOK, "plan start 1")
 	s.runAs(previous, testenv.ExitOK, "plan new NOK --why later") // a server takes the older plan first, if it can
-	s.runAs(previous, testenv.ExitOK, "plan start 2 --watch")
+	s.runAs(previous, testenv.ExitOK, "plan start 2 --wait")
 	defer s.serve(current)()
-	s.run(testenv.ExitOK, "plan show 1 --watch", "set body.currency=SEK", "at most 3 times", "done 1")
+	s.run(testenv.ExitOK, "plan show 1 --wait", "set body.currency=SEK", "at most 3 times", "done 1")
 	stopConsumer()
 	wait()
 	slices.Sort(handled)

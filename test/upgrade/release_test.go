@@ -60,8 +60,8 @@ func (s *deployment) deploy(previous string) {
 	ladder := strings.Repeat("4s,", 31) + "4s"
 	start := func(program, version string) (stop func()) {
 		s.runAs(program, testenv.ExitOK, "migrate")
-		consume := fmt.Sprintf("consume --queue %s --http %s/%s --ladder %s --hold 2s --laps 100", s.queue, endpoint.URL, version, ladder)
-		stops := []func(){s.start(program, consume, "--health-addr", "/ready"), s.relay(program), s.serve(program)}
+		consume := fmt.Sprintf("consume --queue %s --http %s/%s --backoff %s --hold 2s --laps 100", s.queue, endpoint.URL, version, ladder)
+		stops := []func(){s.start(program, consume, "--listen", "/ready"), s.relay(program), s.serve(program)}
 		return func() {
 			for _, stop := range stops {
 				stop()
@@ -78,7 +78,7 @@ func (s *deployment) deploy(previous string) {
 		})
 		if orders > 1 {
 			s.runAs(program, testenv.ExitOK, fmt.Sprint("plan new --why deployed order", orders-1))
-			s.runAs(program, testenv.ExitOK, fmt.Sprint("plan start --watch ", orders-1))
+			s.runAs(program, testenv.ExitOK, fmt.Sprint("plan start --wait ", orders-1))
 		}
 		s.runAs(program, testenv.ExitOK, "store status --recount")
 		testenv.Eventually(s.t, waitTimeout, fmt.Sprint("the failing messages have reached ", versions), func() bool { return service.reached(since, versions) })

@@ -149,13 +149,13 @@ func (s *deployment) finishTeamWork() {
 	user.run(testenv.ExitOK, "login", "bea")
 	user.run(testenv.ExitOK, "groups show "+broker.Fingerprint(declined.Error()), "europe")
 	s.awaitStored(failures.Done, 1) // by the plan that keeps trying
-	user.run(testenv.ExitOK, "plan start 1 --watch")
+	user.run(testenv.ExitOK, "plan start 1 --wait")
 	if got := []string{<-handled, <-handled}; !slices.Equal(got, []string{"tried", payment("EUR", 1)}) || len(handled) > 0 {
 		t.Errorf("the plans have replayed %v, and %d more", got, len(handled))
 	}
 	// The end of the announced group gives serve something to send, so that a repeated alarm would come with it.
 	user.run(testenv.ExitOK, "plan new id:braked --why fixed")
-	user.run(testenv.ExitOK, "plan start 3 --watch")
+	user.run(testenv.ExitOK, "plan start 3 --wait")
 	for _, event := range next() {
 		if event.Kind == incident.Braked || event.Kind == incident.New && event.Group != broker.Fingerprint(outOfStock.Error()) {
 			t.Errorf("announced again: %+v", event)

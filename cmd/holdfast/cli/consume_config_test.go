@@ -37,7 +37,7 @@ func queuesFile(t *testing.T, content string) string {
 func (f *fake) startConsume(args ...string) (base string, errOut *syncBuffer, stop func()) {
 	f.t.Helper()
 	signals := make(chan os.Signal, 1)
-	base, errOut, ended := f.startServing(signals, append([]string{"consume", "--health-addr", "127.0.0.1:0"}, args...)...)
+	base, errOut, ended := f.startServing(signals, append([]string{"consume", "--listen", "127.0.0.1:0"}, args...)...)
 	return base, errOut, func() {
 		f.t.Helper()
 		signals <- syscall.SIGTERM
@@ -62,7 +62,7 @@ func TestConsume_worker_parks_no_neighbour(t *testing.T) {
 	if err := f.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{Type: "killer"}); err != nil {
 		t.Fatal(err)
 	}
-	base, errOut, stop := f.startConsume("--queue", "orders", "--ladder", "none", "--worker", "--batch", "4", "--batch-wait", "1m", "--concurrency", "2",
+	base, errOut, stop := f.startConsume("--queue", "orders", "--backoff", "none", "--worker", "--batch", "4", "--batch-wait", "1m", "--concurrency", "2",
 		"--exec", scriptWorker(`case $line in *killer*) echo ouch >&2; exit 3 ;; esac; say done`))
 	f.awaitCounters(base, holdfast.Books{Received: 8, Done: 7, Parked: 1})
 	stop()
@@ -75,7 +75,7 @@ func TestConsume_worker_that_cannot_start_spends_no_attempt(t *testing.T) {
 	f := newFake(t)
 	f.send(3)
 	mended := filepath.Join(t.TempDir(), "mended")
-	base, errOut, stop := f.startConsume("--queue", "orders", "--ladder", "none", "--worker", "--exec", "[ -e '"+mended+"' ] || exit 1; "+scriptWorker("say done"))
+	base, errOut, stop := f.startConsume("--queue", "orders", "--backoff", "none", "--worker", "--exec", "[ -e '"+mended+"' ] || exit 1; "+scriptWorker("say done"))
 	defer stop()
 	testenv.Eventually(t, time.Minute, "an outage begins", func() bool { return strings.Contains(errOut.String(), "holdfast: outage") })
 	if err := os.WriteFile(mended, nil, 0o600); err != nil {
@@ -114,7 +114,7 @@ func TestConsume_worker_at_a_signal(t *testing.T) {
 		f := newFake(t)
 		f.send(1)
 		finish := filepath.Join(t.TempDir(), "finish")
-		_, errOut, stop := f.startConsume("--queue", "orders", "--ladder", "none", "--grace", grace, "--worker",
+		_, errOut, stop := f.startConsume("--queue", "orders", "--backoff", "none", "--grace", grace, "--worker",
 			"--exec", scriptWorker("echo busy >&2; until [ -e '"+finish+"' ]; do sleep 0.01; done; say done"))
 		testenv.Eventually(t, time.Minute, "the worker has it", func() bool { return strings.Contains(errOut.String(), "stderr=busy") })
 		stopped := make(chan struct{})

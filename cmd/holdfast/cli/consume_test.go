@@ -71,7 +71,7 @@ func TestConsume_http(t *testing.T) {
 		}
 	}))
 	defer s.Close()
-	r := f.run("consume", "--queue", "orders", "--http", s.URL, "--ladder", "10ms", "--until-idle", "300ms")
+	r := f.run("consume", "--queue", "orders", "--http", s.URL, "--backoff", "10ms", "--until-idle", "300ms")
 	f.want(r, cmdutil.ExitOK, "received 6: done 4, delayed 2, held 0, parked 0")
 }
 
@@ -160,7 +160,7 @@ func (f *fake) start(signals chan os.Signal, exit func(int), args ...string) (er
 func TestConsume_serves_its_health(t *testing.T) {
 	f := newFake(t)
 	signals := make(chan os.Signal, 1)
-	errOut, ended := f.start(signals, f.env.Exit, "consume", "--queue", "orders", "--exec", "exit 0", "--health-addr", "127.0.0.1:0")
+	errOut, ended := f.start(signals, f.env.Exit, "consume", "--queue", "orders", "--exec", "exit 0", "--listen", "127.0.0.1:0")
 	address := regexp.MustCompile(`address=(\S+)`)
 	var base string
 	testenv.Eventually(t, 10*time.Second, "the address is logged", func() bool {

@@ -98,7 +98,7 @@ func TestCSV_says_what_it_lacks(t *testing.T) {
 	for _, line := range []string{"messages", "groups", "peek orders", "parked orders"} {
 		o.runLine(line+" -o csv", cmdutil.ExitIncomplete, "INCOMPLETE: the store has not read")
 	}
-	for _, line := range []string{"discard 1 --why x --yes", "show 1", "messages --next 2", "plan show 1 --watch"} {
+	for _, line := range []string{"discard 1 --why x --yes", "show 1", "messages --next 2", "plan show 1 --wait"} {
 		o.runLine(line+" -o csv", cmdutil.ExitUsage, "--output csv")
 	}
 }

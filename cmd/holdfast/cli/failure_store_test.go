@@ -246,7 +246,7 @@ func TestPlan_is_steered_without_a_serve(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.storeUsualFailures()
 		o.runLine("plan new --all --why x", cmdutil.ExitOK)
-		o.runLine("plan start 1 --watch=1ms", cmdutil.ExitIncomplete, "no holdfast serve runs on this store", "has not reached 4 messages")
+		o.runLine("plan start 1 --wait=1ms", cmdutil.ExitIncomplete, "no holdfast serve runs on this store", "has not reached 4 messages")
 		o.runLine("plan rate 1 50", cmdutil.ExitOK, "50 a second")
 		o.runLine("plan pause 1 --why lunch", cmdutil.ExitOK, "paused: lunch")
 		o.runOnDatabase("store status --recount", cmdutil.ExitIncomplete, "paused", "no holdfast serve runs on this store, or it cannot write to the database", "the rows agree")
@@ -266,7 +266,7 @@ func TestPlan_warns_of_what_a_serve_sees(t *testing.T) {
 		o.runLine("plan show 2", cmdutil.ExitOK, "max-length 5")
 		o.runLine("plan start 2", cmdutil.ExitOK)
 		o.waitUntil("plan show 2", "sent, expects news")
-		o.runLine("plan show 2 --watch=1ms", cmdutil.ExitNoNews, "no news yet 3")
+		o.runLine("plan show 2 --wait=1ms", cmdutil.ExitNoNews, "no news yet 3")
 		o.waitUntil("groups", "new failures in typo on main do not reach the store")
 	})
 }

@@ -35,7 +35,7 @@ func TestHealth_asks_a_running_process(t *testing.T) {
 func TestEveryCommandThatListensTakesTheVariable(t *testing.T) {
 	t.Parallel()
 	env := Env{Getenv: func(name string) string { return map[string]string{cmdutil.ListenVariable: "127.0.0.1:7"}[name] }}
-	for command, flag := range map[string]string{"serve": "listen", "consume": "health-addr", "relay": "health-addr"} {
+	for command, flag := range map[string]string{"serve": "listen", "consume": "listen", "relay": "listen"} {
 		cmd, _, _ := NewRoot(env).Find([]string{command})
 		if err := env.ApplyListenVariable(cmd); err != nil || cmd.Flag(flag).Value.String() != "127.0.0.1:7" {
 			t.Errorf("%s listens on %q: %v", command, cmd.Flag(flag).Value, err)

@@ -44,7 +44,7 @@ func addHelp(root *cobra.Command, r *cmdutil.Runtime) {
 	})
 }
 
-// prepareHelp gives cmd and its subcommands their flag aliases, their links to the manual and their examples.
+// prepareHelp gives cmd and its subcommands their links to the manual and their examples.
 func prepareHelp(cmd *cobra.Command) {
 	cmd.Long = cmdutil.LinkDocs(cmd.Long)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = cmdutil.LinkDocs(f.Usage) })

@@ -41,14 +41,9 @@ func TestHelp_of_every_command(t *testing.T) {
 		if strings.Count(help, "docs/") != strings.Count(help, cmdutil.DocsURL) {
 			t.Errorf("%s names a page without its URL", name)
 		}
-		for old := range flagAliases {
-			if strings.Contains(help, "--"+old) && name != "holdfast doctor" {
-				t.Errorf("%s shows the alias --%s", name, old)
-			}
-		}
 		cmd.InheritedFlags() // merges them
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-			if n := len(regexp.MustCompile(`(?m)^  (    |-., )--`+flag.Name+`[\s\[]`).FindAllString(help, -1)); (n == 1) == flag.Hidden {
+			if n := len(regexp.MustCompile(`(?m)^  (    |-., )--`+flag.Name+`[\s\[]`).FindAllString(help, -1)); n != 1 {
 				t.Errorf("%s lists --%s %d times", name, flag.Name, n)
 			}
 		})
@@ -105,7 +100,7 @@ func TestHelp_with_many_flags_opens_briefly_and_picks_a_few(t *testing.T) {
 	})
 }
 
-func TestFlags_work_by_their_short_and_their_old_names(t *testing.T) {
+func TestFlags_work_by_their_short_and_their_long_names(t *testing.T) {
 	f := newFake(t)
 	f.want(f.run("--version"), cmdutil.ExitOK, f.run("version").out)
 	f.parkMany(2)
@@ -114,8 +109,7 @@ func TestFlags_work_by_their_short_and_their_old_names(t *testing.T) {
 	f.want(f.run("plan", "show", "1", "--body", "--wait"), cmdutil.ExitUsage, "none of the others")
 	f.want(f.run("discard", "orders", "-y", "-o", "json"), cmdutil.ExitOK, `"moved":2`)
 	for line, name := range map[string]string{
-		"replay --watch": "wait", "plan start --watch=1m": "wait", "plan show --wait": "wait", "doctor --watch": "watch", "erase -y": "yes",
-		"consume --health-addr :1": "listen", "relay --listen :1": "listen", "peek --newer-than 1h": "since", "console --accept-charge": "allow-side-effects",
+		"plan start --wait=1m": "wait", "plan show --wait": "wait", "doctor --watch": "watch", "erase -y": "yes", "relay --listen :1": "listen",
 	} {
 		cmd, rest, err := NewRoot(Env{}).Find(strings.Fields(line))
 		if err == nil {

@@ -41,7 +41,7 @@ var forms = map[string][]string{
 
 // needed lists the arguments that commands require besides a URL.
 var needed = map[string]string{
-	"answer": "orders x --body y", "consume": "--queue orders --ladder none", "discard": "orders --all", "export": "orders", "parked": "orders", "peek": "orders",
+	"answer": "orders x --body y", "consume": "--queue orders --backoff none", "discard": "orders --all", "export": "orders", "parked": "orders", "peek": "orders",
 	"replay": "orders", "resume": "orders", "show": "orders x", "outbox show": "x", "outbox rearm": "x", "outbox prune": "--older-than 1h",
 	"setaside show": "x", "setaside drop": "x", "setaside replay": "x", "topology export": "--service x", "topology check": "gone.json", "topology diff": "gone.json",
 	"doctor": "--observe 0", "takeover": "orders/billing",
@@ -211,7 +211,7 @@ func TestHealthHidesErrorTexts(t *testing.T) {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://svc:hunter2@127.0.0.1:1"}[name]
 	}
 	signals := make(chan os.Signal, 1)
-	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--health-addr", "127.0.0.1:0")
+	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--listen", "127.0.0.1:0")
 	const why = "connection refused"
 	testenv.Eventually(t, 30*time.Second, "the log says why", func() bool { return strings.Contains(errOut.String(), why) })
 	for _, path := range []string{"/health", "/ready", "/live", "/books", "/metrics"} {

@@ -105,7 +105,7 @@ func TestSelectionTable_has_every_command(t *testing.T) {
 	}
 	var check func(cmd *cobra.Command, name string)
 	check = func(cmd *cobra.Command, name string) {
-		if slices.Contains(selectsNoFailedMessages, name) || cmd.Hidden || cmd.Deprecated != "" {
+		if slices.Contains(selectsNoFailedMessages, name) || cmd.Hidden {
 			return
 		}
 		hasRow := slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line+" ", name+" ") })

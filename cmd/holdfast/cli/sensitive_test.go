@@ -12,7 +12,7 @@ import (
 func TestSensitiveKeys_as_a_flag_and_in_files(t *testing.T) {
 	f := newFake(t)
 	for _, args := range [][]string{
-		{"--queue", "orders", "--exec", "exit 1", "--ladder", "none", "--sensitive-keys", "queue:orders"},
+		{"--queue", "orders", "--exec", "exit 1", "--backoff", "none", "--sensitive-keys", "queue:orders"},
 		{"--config", queuesFile(t, "queues:\n  orders: {exec: exit 1, ladder: [], sensitive_keys: ['*']}")},
 	} {
 		f.send(2)

@@ -108,7 +108,7 @@ func TestServe_on_a_port_that_is_taken(t *testing.T) {
 func TestMetrics_are_served_beside_the_health(t *testing.T) {
 	f := newFake(t)
 	signals := make(chan os.Signal, 1)
-	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--health-addr", "127.0.0.1:0")
+	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--listen", "127.0.0.1:0")
 	testenv.Eventually(t, 30*time.Second, "it is attached", func() bool {
 		_, metrics := httpGet(t, base+"/metrics")
 		return strings.Contains(metrics, `holdfast_attached{queue="orders"} 1`)

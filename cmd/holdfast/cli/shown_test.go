@@ -111,8 +111,6 @@ var shownRows = []struct {
 	{"outbox list --state all", "", inTables, keepsJSON},
 	{"outbox show ROW", "shop/done", inTables, keepsJSON},
 	{"outbox show ROW --body", "ORD-7712", inTables, keepsBytes},
-	{"outbox stuck", "", inTables, keepsJSON},
-	{"setaside redrive --all --dry-run", "", inTables, keepsJSON},
 	{"setaside list", "declined", inTables, keepsJSON},
 	{"setaside show ASIDE", "declined ORD-7712", inTables, keepsJSON},
 	{"setaside replay --all --dry-run", "", inTables, keepsJSON},

@@ -93,7 +93,7 @@ func TestDrained_verbs_suggest_a_plan_of_the_same_messages(t *testing.T) {
 		want       []int64
 	}{
 		{"replay orders --rate 5 --refuse-keys 'invite.*'", "place:orders.parked queue:orders upto:4 --rate 5 --refuse-keys 'invite.*'", []int64{1, 2, 3, 4}},
-		{"replay orders --limit 2 --newer-than 1h", "upto:2", []int64{1, 2}},
+		{"replay orders --limit 2 --since 1h", "upto:2", []int64{1, 2}},
 		{"replay --group " + bank, "", []int64{1, 2, 3}},
 		{"discard orders --field odd=1 --yes", "--discard", []int64{1, 3}},
 		{"discard orders --error fil --yes", "--discard", []int64{4}},

@@ -67,7 +67,7 @@ func TestPlan_does_not_call_a_message_unreached_while_its_copy_may_have_arrived(
 	o.runLine("plan cancel 1", cmdutil.ExitOK, "sent without a confirm 2, not reached 1")
 	o.runLine("plan list", cmdutil.ExitOK, "2 of 3")
 	o.runLine("groups", cmdutil.ExitOK, "2 of 3")
-	o.runLine("plan show 1 --watch", cmdutil.ExitIncomplete, "has not reached 1 message")
+	o.runLine("plan show 1 --wait", cmdutil.ExitIncomplete, "has not reached 1 message")
 	o.runLine("plan new --all --discard --why old", cmdutil.ExitOK)
 	o.runLine("plan show 1", cmdutil.ExitOK, "in doubt 2, not reached 1")
 }
@@ -77,7 +77,7 @@ func TestPlan_does_not_say_that_it_has_not_reached_0_messages(t *testing.T) {
 	o.storeUsualFailures()
 	o.leaveKilledPlan(failures.Request{Kind: failures.Replay}, 4)
 	o.runLine("plan cancel 1", cmdutil.ExitOK)
-	o.runLine("plan show 1 --watch", cmdutil.ExitIncomplete, "plan 1 has not finished")
+	o.runLine("plan show 1 --wait", cmdutil.ExitIncomplete, "plan 1 has not finished")
 }
 
 func TestPlan_does_not_advise_to_cancel_a_cancelled_plan(t *testing.T) {

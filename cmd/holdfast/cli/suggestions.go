@@ -20,7 +20,7 @@ import (
 // hasWord reports whether word is in a list of words that spaces separate.
 func hasWord(words, word string) bool { return slices.Contains(strings.Fields(words), word) }
 
-// rejectUnknownCommands makes holdfast and holdfast queue answer an unknown subcommand with a suggestion.
+// rejectUnknownCommands makes each parent in commandHints answer an unknown subcommand with a suggestion.
 func rejectUnknownCommands(root *cobra.Command, commandLine []string) {
 	for _, cmd := range append([]*cobra.Command{root}, root.Commands()...) {
 		if suggestsCommands(cmd) {

@@ -1,7 +1,7 @@
 package cli
 
-// This file lists the words that people know from other tools, and try on Holdfast. The command answers them with an
-// error that names the right command or flag. They are not aliases, because a name that works once must work for ever.
+// This file lists the words that people know from other tools or other releases, and try on Holdfast. The command
+// answers them with an error that names the right command or flag. They are not aliases, so each thing has one name.
 
 // commandHint suggests a command to a user who has typed another tool's word for it.
 type commandHint struct {
@@ -37,6 +37,8 @@ var commandHints = []commandHint{
 	{"queue", "throttle rate", "to slow a queue down", "queue limit"},
 	{"queue", "status stats info list ls", "for the state of all queues", "queue"},
 	{"queue", "status stats info describe get", "for the state of one queue", "queue show"},
+	{"outbox", "stuck", "for rows that may or may not have been published", "outbox list --class unknown"},
+	{"setaside", "redrive requeue retry resend", "to return messages to their queue", "setaside replay"},
 }
 
 // flagHint gives advice to a user who has typed a flag that the command does not have.
@@ -58,7 +60,7 @@ const (
 )
 
 var flagHints = []flagHint{
-	{retryFlagNames + " " + delayFlagNames, "--backoff", "list one delay for each retry: --backoff 1s,10s,30s gives three retries, so four attempts"},
+	{retryFlagNames + " " + delayFlagNames + " ladder", "--backoff", "list one delay for each retry: --backoff 1s,10s,30s gives three retries, so four attempts"},
 	{retryFlagNames, "--keep-trying", "to replay a message up to N times, use --keep-trying --tries N"},
 	{delayFlagNames + " backoff", "--keep-trying", "to replay at growing intervals, use --keep-trying --interval DURATION"},
 	{deadLetterFlagNames + " source", "--no-store", "name a dead-letter queue with --from QUEUE"},
@@ -74,13 +76,21 @@ var flagHints = []flagHint{
 	{"db database database-url dsn", "--store", "for the database's URL, set HOLDFAST_STORE or use --store"},
 	{"cmd command handler", "--exec", "use --exec COMMAND"},
 	{"health health-check healthcheck", "--health-url", "use --health-url URL"},
-	{"port addr address", "--listen", "use --listen HOST:PORT"},
+	{"port addr address health-addr", "--listen", "use --listen HOST:PORT"},
 	{"alert notify slack", "--webhook", "use --webhook URL"},
 	{"rate-limit throttle rps", "--rate", "use --rate N, in messages a second"},
 	{"max count max-messages", "--limit", "use --limit N"},
 	{"destination target", "--to-queue", "use --to-queue QUEUE"},
 	{"reason comment", "--why", "use --why REASON"},
 	{"preview dryrun", "--dry-run", "use --dry-run"},
+	{"accept-charge", "--allow-side-effects", "use --allow-side-effects"},
+	{"newer-than", "--since", "use --since AGE"},
+	{"watch", "--wait", "use --wait"},
+	{"sarif", "doctor", "use --junit FILE, or --output json"},
+	{"leave leave-all", "relay", "the producer chooses the rows that are left for a person: use outbox.LeaveForHuman in Go, or leave in SQL"},
+	{"scan warn-after fail-after", "relay", "leave it out: holdfast outbox list --class unknown shows the rows that may or may not have been published"},
+	{"state", "outbox rearm", "rearm takes only failed rows: for those that may or may not have been published, use --class unknown"},
+	{"watch", "outbox rearm", "leave it out: no relay is at work on a failed row"},
 	{"verbose debug", "--log-level", "use --log-level debug"},
 	{"json format", "--output", "use --output json"},
 	{"all", "--version", "for all commands, run holdfast help --all"},

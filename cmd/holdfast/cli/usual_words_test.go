@@ -59,18 +59,37 @@ func TestUsualWords_point_the_way(t *testing.T) {
 	}
 }
 
-func TestBackoff_has_two_names(t *testing.T) {
-	for _, name := range []string{"backoff", "ladder"} {
-		for _, args := range [][]string{
-			{"--queue", "orders", "--exec", "true", "--" + name, "1s,1us"},
-			{"--config", queuesFile(t, "queues: {orders: {exec: x, "+name+": [1s, 1us]}}")},
-		} {
-			f := newFake(t)
-			f.want(f.run(append([]string{"consume", "--check"}, args...)...), cmdutil.ExitUsage, "entry 2 of", "backoff must")
+func TestUsualWords_name_the_successor_of_a_command_or_flag(t *testing.T) {
+	f := newFake(t)
+	for typed, want := range map[string]string{
+		"setaside redrive --all":          ": holdfast setaside replay --all\n",
+		"outbox stuck":                    ": holdfast outbox list --class unknown\n",
+		"outbox rearm --state publishing": "use --class unknown",
+		"outbox rearm --watch 1s":         "leave it out",
+		"relay --leave-all":               "outbox.LeaveForHuman",
+		"relay --scan 1m":                 "holdfast outbox list --class unknown",
+		"relay --health-addr :1":          "use --listen",
+		"consume --health-addr=:1":        "use --listen",
+		"consume --ladder 1s":             "--backoff 1s,10s,30s",
+		"doctor --ladder 1s":              "--backoff 1s,10s,30s",
+		"doctor --sarif x":                "use --junit",
+		"peek orders --accept-charge":     "use --allow-side-effects",
+		"discard orders --newer-than 1h":  "use --since",
+		"replay orders --watch":           "use --wait",
+		"plan start 1 --watch=1m":         "use --wait",
+	} {
+		if r := f.run(strings.Fields(typed)...); r.code != cmdutil.ExitUsage || !strings.Contains(r.errOut, want) {
+			t.Errorf("%s: exit code %d, want %q in\n%s", typed, r.code, want, r.errOut)
 		}
 	}
+}
+
+func TestBackoff_has_two_names_in_a_file(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("consume", "--check", "--ladder=1s", "--backoff", "2s"), cmdutil.ExitUsage, "give only one")
+	for _, name := range []string{"backoff", "ladder"} {
+		file := queuesFile(t, "queues: {orders: {exec: x, "+name+": [1s, 1us]}}")
+		f.want(f.run("consume", "--check", "--config", file), cmdutil.ExitUsage, "entry 2 of", "backoff must")
+	}
 	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {orders: {exec: x, ladder: [], backoff: [1s]}}")), cmdutil.ExitUsage, "give only one")
 }
 

@@ -176,7 +176,6 @@ func addChannel(s *Snapshot, o object) {
 		Unacked: o.number("messages_unacknowledged"), Unconfirm: o.number("messages_unconfirmed"), Consumers: o.number("consumer_count"),
 		Confirm: o.boolean("confirm"), State: o.text("state"),
 		Delivered: stats.number("deliver") + stats.number("get"), Acked: stats.number("ack"), Published: stats.number("publish"), Dropped: stats.number("drop_unroutable"),
-		IdleSince: o.time("idle_since"),
 	})
 }
 

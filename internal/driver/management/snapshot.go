@@ -222,11 +222,6 @@ type Channel struct {
 	Acked     int64
 	Published int64
 	Dropped   int64
-
-	// IdleSince is when the channel was last used; zero while it is in use.
-	//
-	// Deprecated: Compare the counts of two snapshots.
-	IdleSince time.Time
 }
 
 // Consumer is one subscription.

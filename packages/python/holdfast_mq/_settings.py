@@ -14,7 +14,6 @@ class AppSettings(TypedDict, total=False):
 
     check: bool | None
     grace: Duration | None
-    health_addr: str | None
     listen: str | None
     log: str | None
     log_level: str | None

@@ -24,13 +24,10 @@ const (
 // backoff schedule take.
 const DefaultWait = 5 * time.Minute
 
-// HasWaitTime reports whether the user gave a time to --wait, or to its alias --watch. A command must obey such a time,
-// but may otherwise choose its own. The flag's value does not show the difference, because a bare --wait sets it to
-// [DefaultWait].
+// HasWaitTime reports whether the user gave a time to --wait. A command must obey such a time, but may otherwise choose
+// its own. The flag's value does not show the difference, because a bare --wait sets it to [DefaultWait].
 func HasWaitTime(args []string) bool {
-	return slices.ContainsFunc(args, func(arg string) bool {
-		return strings.HasPrefix(arg, "--wait=") || strings.HasPrefix(arg, "--watch=")
-	})
+	return slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--wait=") })
 }
 
 // AddRetryPermitted registers --retry-permitted.

@@ -43,7 +43,7 @@ func (s typedSettings) fields(t *testing.T, declaration string) map[string]strin
 
 func TestThePackagesHaveATypeForEachFlag(t *testing.T) {
 	notForPrograms := strings.Fields("queue config stdio http exec worker pass-env")
-	notOfConsume := strings.Fields("broker namespace output yes health-addr ladder logger store body decoder type") // of all commands, or of the package
+	notOfConsume := strings.Fields("broker namespace output yes ladder logger store body decoder type") // of all commands, or of the package
 	for _, s := range []typedSettings{
 		{"python/holdfast_mq/_settings.py", "class AppSettings", "class QueueSettings", "\n\n\n", map[string]string{
 			"bool": "^bool", "int": "^int", "float64": "^float", "duration": "^Duration", "string": "^(str|Literal)", "list": "^(Texts|list|Sequence)",

@@ -112,7 +112,7 @@ func describeFlags(cmd *cobra.Command, shared *pflag.FlagSet) (text string) {
 	var sharedNames, inheritedNames []string
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch other := shared.Lookup(f.Name); {
-		case f.Hidden, f.Name == "help": // not documented
+		case f.Name == "help": // not documented
 		case other != nil && flagKey(other) == flagKey(f):
 			sharedNames = append(sharedNames, "`--"+f.Name+"`")
 		default:

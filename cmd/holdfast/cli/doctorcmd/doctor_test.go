@@ -220,13 +220,3 @@ func TestDoctor_takes_any_name_of_a_queue(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 }
-
-func TestDeprecated_doctor_checks_can_be_skipped_but_not_required(t *testing.T) {
-	all := doctor.Checks()
-	if picked, err := selectChecks(all, nil, []string{"hf002", "HF036", "HF003"}); err != nil || len(picked) != len(all)-1 {
-		t.Errorf("%d of %d checks: %v", len(picked), len(all), err)
-	}
-	if _, err := selectChecks(all, []string{"HF002"}, nil); cmdutil.ExitCode(err) != cmdutil.ExitUsage || !strings.Contains(err.Error(), "use HF001") {
-		t.Error(err)
-	}
-}

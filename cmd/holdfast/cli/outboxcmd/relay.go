@@ -104,8 +104,7 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	})
 }
 
-// publish runs the relay until ctx ends, the relay cannot work, or it has been idle for --until-idle. runReaper runs
-// alongside it, and does nothing without the deprecated --scan or --warn-after.
+// publish runs the relay until ctx ends, the relay cannot work, or it has been idle for --until-idle.
 func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay) error {
 	ctx, stop := context.WithCancel(ctx)
 	var background sync.WaitGroup

@@ -29,19 +29,11 @@ type asideReplayFlags struct {
 	acceptRisks []string
 	all         bool
 	dryRun      bool
-
-	// These two differ for the deprecated setaside redrive, which shares the rest.
-	verb   string // "replayed" or "redriven", for the JSON result
-	replay asideReplayFunc
 }
 
-// asideReplayFunc publishes a copy of each row's message, and then removes the row.
-type asideReplayFunc func(ctx context.Context, s store.SetAsides, p moves.Publisher, rows []store.Aside,
-	o triage.AsideOptions) (replayID string, outcome triage.AsideOutcome, err error)
-
 func newAsideReplay(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	f := asideReplayFlags{verb: "replayed", replay: moves.ReplayAsides}
-	return f.command(r, db, defaultChangeLimit, &cobra.Command{
+	var f asideReplayFlags
+	cmd := &cobra.Command{
 		Use:   "replay [ID…]",
 		Short: "Return messages to their queue, and remove each row once its copy is safe",
 		Long: "Replay returns messages that were set aside to the queue they came from (or to --to-queue). It\n" +
@@ -51,19 +43,15 @@ func newAsideReplay(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 			"replay's id. Run it again to continue.\n\n" +
 			"Do this once the message can be applied. If it is still too early, it is set aside again.",
 		Example: "  holdfast setaside replay 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f\n  holdfast setaside replay --queue orders --reason invalid_state --dry-run",
-	})
-}
-
-// command gives cmd its flags and its action. limit is the default of --limit.
-func (f *asideReplayFlags) command(r *cmdutil.Runtime, db *cmdutil.StoreFlags, limit int, cmd *cobra.Command) *cobra.Command {
-	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
-		filter, err := f.filter(ids)
-		if err != nil {
-			return err
-		}
-		return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			filter, err := f.filter(ids)
+			if err != nil {
+				return err
+			}
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+		},
 	}
-	f.selector.add(cmd, limit)
+	f.selector.add(cmd, defaultChangeLimit)
 	f.management.AddURL(cmd)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	flags := cmd.Flags()
@@ -105,7 +93,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 			return err
 		}
 		progress := r.NewProgress("gave back", len(rows))
-		replayID, outcome, err := f.replay(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{
+		replayID, outcome, err := moves.ReplayAsides(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{
 			Queue: f.toQueue,
 			Moved: func(outcome triage.AsideOutcome) {
 				progress.Draw(func(now time.Time) string { return progress.Text(outcome.Moved, now) })
@@ -122,7 +110,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 		text := fmt.Sprintf("gave back %d of %s; replay id %s", outcome.Moved, textfmt.Count(outcome.Total, "message"), replayID)
 		notMoved := outcome.Gone + outcome.Failed     // somebody else has taken them, or no copy has arrived
 		missingIDs := len(filter.IDs) - outcome.Total // may be negative if no ids were given, which counts as none
-		resultErr := r.PrintResult(asideResult{"result", f.verb, replayID, outcome}, text, notMoved, missingIDs)
+		resultErr := r.PrintResult(asideResult{"result", "replayed", replayID, outcome}, text, notMoved, missingIDs)
 		return cmp.Or(err, resultErr)
 	})
 }

@@ -16,7 +16,7 @@
 {{- range $values.config.queues }}
   {{- if .exec }}{{ $_ := set $pod "commands" true }}{{ end }}
 {{- end }}
-{{- $args := list "consume" (printf "--health-addr=:%d" (int .Values.port)) (printf "--grace=%ds" (int $values.graceSeconds)) }}
+{{- $args := list "consume" (printf "--listen=:%d" (int .Values.port)) (printf "--grace=%ds" (int $values.graceSeconds)) }}
 {{- /* After its grace, consume needs up to 5 s to settle the messages and to end its workers. */}}
 {{- $stop := add $values.graceSeconds 5 }}
 {{- $containers := $values.initContainers }}

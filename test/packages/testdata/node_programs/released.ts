@@ -5,7 +5,7 @@ const variables: Record<string, string> = { grace: "5s" };
 const options: AppOptions = { log_level: "warn", "raw-output": true, shared: "false", release: 7, output: "text", yes: true, untilIdle: 0 };
 for (const [name, value] of Object.entries(variables)) options[name] = value;
 new App(variables);
-new App({ log_level: "warn", "log-level": "warn", raw_output: true, "until-idle": "1h", "health-addr": process.env.ADDRESS, shared: process.env.SHARED });
+new App({ log_level: "warn", "log-level": "warn", raw_output: true, "until-idle": "1h", shared: process.env.SHARED });
 const app = new App(options);
 
 const queueType: string = "quorum";

@@ -7,7 +7,7 @@ from holdfast_mq._binary import find_binary
 from holdfast_mq._settings import AppSettings, QueueSettings
 
 NOT_SETTINGS = {"broker", "config", "exec", "help", "http", "pass_env", "queue", "stdio", "worker"}
-SECOND_NAMES = {"health_addr", "ladder"}
+SECOND_NAMES = {"ladder"}
 
 usage = subprocess.check_output([find_binary(), "consume", "--help"], text=True)
 flags = {name.replace("-", "_") for name in re.findall(r"^  (?:-\w,|   ) --([a-z-]+)", usage, re.MULTILINE)}

@@ -138,8 +138,8 @@ const (
 	// of the same replay.
 	HeaderWatched = HeaderPrefix + "watched"
 
-	// HeaderReceipt marks a copy that a plan (a replay from the failure store, a database of failed messages) has sent.
-	// It names the queue to which the consumer reports the outcome: see [Collector].
+	// HeaderReceipt marks a copy that a plan of the failure store has sent. It names the queue to which the consumer
+	// reports the outcome: see [Collector].
 	HeaderReceipt = HeaderPrefix + "receipt"
 
 	// HeaderRepeat marks a copy that such a plan sends again, because nobody knows whether the broker has the first

@@ -4,8 +4,7 @@ package broker
 // as its number of attempts. A message that starts again, as when an operator replays it, keeps only the first part,
 // its history.
 //
-// A hold is a long wait for a dependency, and Lap counts them. After too many attempts or holds, a message is parked
-// for a person.
+// Lap counts a message's holds. After too many attempts or holds, a message is parked for a person.
 
 import (
 	"crypto/rand"

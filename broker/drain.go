@@ -1,7 +1,7 @@
 package broker
 
-// The failure store is a database of failed messages. holdfast serve moves them there from the broker's queues, which
-// is called draining, and later replays them from there. This file has what a driver must offer for that.
+// holdfast serve moves failed messages into the failure store from the broker's queues, which is called draining, and
+// later replays them from there. This file has what a driver must offer for that.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package broker
 
 // Some teams allow a service to create nothing on the broker, so its queues and permissions must be made in advance.
-// Holdfast needs queues in which failed messages wait for a retry, are held until a dependency is back, or are parked
-// for a person. A failure store is a database that collects them.
+// Holdfast needs queues in which failed messages wait for a retry, are held, or are parked. A failure store collects
+// them.
 
 import "context"
 

@@ -2,8 +2,8 @@ package broker
 
 // An operator who replays a failed message wants to know whether it worked this time, and only the consumer knows. So a
 // consumer can report the outcome of a replayed message, in one of two ways: live, to a command that waits ([Watcher]
-// and [Teller]), or as a receipt in a queue that the failure store (a database of failed messages) reads later
-// ([Collector] and [Receipter]). The API calls such a report News, and that queue a box.
+// and [Teller]), or as a receipt in a queue that the failure store reads later ([Collector] and [Receipter]). The API
+// calls such a report News, and that queue a box.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package broker
 
 // A survey is what the commands holdfast doctor and holdfast queue learn from a broker. A source is a queue that a
-// service consumes. Holdfast's consumers keep failed messages of it in other queues: held ones wait until a dependency
-// is back, and parked ones wait for a person. A delivered message is unsettled until it is acknowledged or given back.
+// service consumes. Holdfast's consumers keep failed messages of it in other queues: its hold queue and its parked
+// queue. A delivered message is unsettled until it is acknowledged or given back.
 
 import (
 	"context"

@@ -1,8 +1,8 @@
 package telemetry
 
-// The failure store is a database into which `holdfast serve` moves failed messages. It sorts them into groups by their
-// error, and a group can have an owner. A plan replays or discards a selection of the messages. This file exports the
-// store's numbers as metrics. In the names of its types, a "look" is a snapshot.
+// The failure store sorts failed messages into groups by their error, and a group can have an owner. A plan replays or
+// discards a selection of the messages. This file exports the store's numbers as metrics. In the names of its types, a
+// "look" is a snapshot.
 
 import (
 	"context"

@@ -6,8 +6,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// ServerLook is a snapshot of one `holdfast serve`, the server that moves failed messages from the brokers into a
-// database, the failure store.
+// ServerLook is a snapshot of one `holdfast serve`, the server that moves failed messages from the brokers into the
+// failure store.
 type ServerLook struct {
 	// Up is true while the server and its database work, whatever its brokers do.
 	Up bool

@@ -149,7 +149,7 @@ func (t *Telemetry) summarizeOutbox(s store.Status) outboxSnapshot {
 }
 
 // observeStores registers the metrics of the three tables. It also registers those of Holdfast's server, `holdfast
-// serve`, and of its database of failed messages.
+// serve`, and of its failure store.
 func (t *Telemetry) observeStores(m *instrumentBuilder) {
 	t.observeOutboxes(m)
 	t.observeInboxes(m)

@@ -8,8 +8,7 @@ package topology
 //   - The hold queue keeps it through an outage.
 //   - The parked queue keeps it for a person, who may replay it to the source.
 //
-// A failure store is a database into which `holdfast serve` moves failed messages. This file names and describes the
-// exchanges and queues for all of this. Start at [Namespace.DeclaresFor].
+// This file names and describes the exchanges and queues for all of this. Start at [Namespace.DeclaresFor].
 //
 // A source is server-named if RabbitMQ has made up its name, such as amq.gen-XYZ. Such a queue is gone with its client,
 // so it shares its delay and parked queues with all others of its kind.

@@ -73,8 +73,8 @@ type Entry struct {
 	CaptureError string  `json:"capture_error,omitempty"` // why its failure headers are invalid
 
 	// Removal is set if the export has also removed the message from its queue. It identifies that run of the export,
-	// so that equal messages of two runs get different lines. It is "store" for a message that was rescued from
-	// Holdfast's database of failed messages, and Position is then its number there.
+	// so that equal messages of two runs get different lines. It is "store" for a message that was rescued from the
+	// failure store, and Position is then its number there.
 	Removal string `json:"removal,omitempty"`
 
 	Replays  int64  `json:"replays"`
@@ -188,8 +188,8 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	return e
 }
 
-// priorityOf returns the priority of m. A message that was loaded from Holdfast's database of failed messages has its
-// priority among the driver's own fields, in m.Native.
+// priorityOf returns the priority of m. A message that was loaded from the failure store has its priority among the
+// driver's own fields, in m.Native.
 func priorityOf(m *broker.Stored) uint8 {
 	stored, _ := strconv.ParseUint(cmp.Or(m.Native["priority"], "0"), 10, 8)
 	return cmp.Or(m.Message.Priority, uint8(stored))

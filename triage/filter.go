@@ -24,7 +24,7 @@ type Filter struct {
 }
 
 // ParseFilter reads a filter such as "body.qty>1 -header.tenant=acme". Ages count back from now. It refuses the fields
-// that only Holdfast's database of failed messages (the failure store) has.
+// that only the failure store has.
 func ParseFilter(text string, now time.Time) (Filter, error) {
 	root, err := filter.Parse(text, now)
 	if err != nil || len(root.Children) == 0 {

@@ -14,8 +14,7 @@ import (
 // that mark in the destination. In a failure queue, a message without a mark, such as an original that the export has
 // left there, is recognised by its content, and matches only one line.
 //
-// A failure store (Holdfast's database of failed messages) writes the same header when it gives a message back to its
-// queue. Its marks have another form.
+// A failure store writes the same header when it gives a message back to its queue. Its marks have another form.
 
 // queueIndex indexes the messages that a queue already has.
 type queueIndex struct {

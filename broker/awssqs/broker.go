@@ -61,8 +61,7 @@ func Open(ctx context.Context, conf Config) (*Broker, error) {
 }
 
 // Open opens a session on sub.Queue, the source, and implements [broker.Broker]. It first creates two queues if they
-// are missing: the parked queue, where failed messages wait for a person, and the hold queue, where messages wait
-// before they return to the source.
+// are missing: the parked queue and the hold queue.
 func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	if err := b.checkSubscription(sub); err != nil {
 		return nil, err

@@ -32,8 +32,7 @@ const (
 )
 
 // Config says how to reach SQS, and how to name the two queues that the driver creates for each consumed queue (the
-// source): one for parked messages, which wait for a person, and one for held messages, which return later. [Open]
-// copies it, fills in the defaults and checks it.
+// source): one for parked messages, and one for held messages. [Open] copies it, fills in the defaults and checks it.
 type Config struct {
 	// AWS supplies whatever the fields below leave empty. Pass the result of config.LoadDefaultConfig. nil means that Open
 	// loads it from the environment, the shared files or the machine's role.

@@ -1,7 +1,7 @@
 package awssqs
 
-// A failure store keeps failed messages in a database. This file publishes them to SQS again: as a replay to a target
-// queue, or back into the failure queue from which the store took them.
+// This file publishes the failure store's messages to SQS again: as a replay to a target queue, or back into the
+// failure queue from which the store took them.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package awssqs
 
-// To drain a queue is to move its failed messages into the failure store, a database. A tag on the queue records that,
-// so that Holdfast's commands know that its messages are in the store.
+// To drain a queue is to move its failed messages into the failure store. A tag on the queue records that, so that
+// Holdfast's commands know that its messages are in the store.
 
 import (
 	"context"

@@ -1,9 +1,9 @@
 package awssqs
 
 // This file lists the IAM actions that each of Holdfast's roles needs, and tests whether the caller has them. A
-// consumer reads a source queue, and copies failed messages to its parked queue (for a person) or its hold queue (to
-// retry later). An operator replays such messages. The failure store moves them into a database, and reads the outcomes
-// of its replays from a receipt queue.
+// consumer reads a source queue, and copies failed messages to its parked queue or its hold queue. An operator replays
+// such messages. The failure store moves them into a database, and reads the outcomes of its replays from a receipt
+// queue.
 
 import (
 	"cmp"

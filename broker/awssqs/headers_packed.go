@@ -34,8 +34,8 @@ type packedAttribute struct {
 	Exchange string `json:"exchange,omitempty"`
 	Key      string `json:"key,omitempty"`
 
-	// Dead is the source queue of a dead letter that was copied, or returned from the failure store (Holdfast's
-	// database of failed messages). SQS reports a source only for messages that it has moved itself.
+	// Dead is the source queue of a dead letter that was copied, or returned from the failure store. SQS reports a
+	// source only for messages that it has moved itself.
 	Dead string `json:"dead,omitempty"`
 
 	// Sent is when SQS first got a dead letter, in RFC 3339. It survives a return from the failure store or an import,

@@ -198,8 +198,8 @@ func (r *holdQueue) copyToSourceOrPark(h heldMessage) (parked bool, err error) {
 	return true, nil
 }
 
-// park copies a held message to the parked queue, where it waits for a person. If SQS rejects the copy, it sends the
-// body without the message's own attributes.
+// park copies a held message to the parked queue. If SQS rejects the copy, it sends the body without the message's own
+// attributes.
 func (r *holdQueue) park(h heldMessage) error {
 	t := r.transport
 	c := broker.Capture{ID: newID(), Attempt: 1, Origin: h.origin(t.sub.Queue)} // in case it has no readable ones

@@ -25,8 +25,7 @@ func (n names) parkedOf(queue string) string { return n.companion(queue, n.parke
 
 func (n names) holdOf(queue string) string { return n.companion(queue, n.hold) }
 
-// receiptQueue names the queue on which consumers report the outcomes of replays to a failure store, Holdfast's
-// database of failed messages.
+// receiptQueue names the queue on which consumers report the outcomes of replays to a failure store.
 func (n names) receiptQueue(name string) string {
 	return cmp.Or(n.namespace, "holdfast") + "-box-" + name
 }

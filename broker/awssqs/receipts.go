@@ -1,8 +1,7 @@
 package awssqs
 
-// When a failure store (Holdfast's database of failed messages) replays a message, the consumer reports the outcome in
-// a receipt ([broker.News]). Receipts travel through a standard queue, which the store names; the interfaces call it a
-// box.
+// When a failure store replays a message, the consumer reports the outcome in a receipt ([broker.News]). Receipts
+// travel through a standard queue, which the store names; the interfaces call it a box.
 
 import (
 	"cmp"

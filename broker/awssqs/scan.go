@@ -2,8 +2,8 @@ package awssqs
 
 // SQS cannot show a message without delivering it. So to browse or replay a queue, an operator's command scans it: it
 // receives the messages, keeps them hidden for a lease (a visibility timeout) while it decides on each, and then
-// releases those that stay. The queue is usually a dead-letter queue, or one of the driver's own: a parked queue, where
-// failed messages wait for a person, or a hold queue, where they wait for a retry.
+// releases those that stay. The queue is usually a dead-letter queue, or one of the driver's own: a parked queue or a
+// hold queue.
 
 import (
 	"bytes"
@@ -131,10 +131,10 @@ type storedReader struct {
 	sources sift.TargetCache[bool] // by queue name: whether its redrive policy leads to this queue
 }
 
-// verifyDeadLetterSource sets the source of a dead letter that was returned from the failure store, Holdfast's database
-// of failed messages. SQS no longer knows that source, so only the packed attribute (msg.packed, the JSON attribute
-// with Holdfast's own data) names it. Any sender can forge that, so it counts only if the named queue's redrive policy
-// leads here. msg.deadLetterSourceARN then gets the plain name, not an ARN.
+// verifyDeadLetterSource sets the source of a dead letter that was returned from the failure store. SQS no longer knows
+// that source, so only the packed attribute (msg.packed, the JSON attribute with Holdfast's own data) names it. Any
+// sender can forge that, so it counts only if the named queue's redrive policy leads here. msg.deadLetterSourceARN then
+// gets the plain name, not an ARN.
 func (s *storedReader) verifyDeadLetterSource(ctx context.Context, msg *rawMessage) error {
 	claimed := msg.packed.Dead
 	if claimed == "" || msg.deadLetterSourceARN != "" || !validName(strings.TrimSuffix(claimed, fifoSuffix)) {

@@ -1,8 +1,7 @@
 package awssqs
 
 // Before a consumer starts, the driver reads the settings of its queue, the source. It then creates or checks the
-// source's two companion queues, to which it copies failed messages: the parked queue, where they wait for a person,
-// and the hold queue, where they wait for a retry.
+// source's two companion queues, to which it copies failed messages: the parked queue and the hold queue.
 
 import (
 	"cmp"

@@ -1,9 +1,9 @@
 package awssqs
 
 // This file consumes one queue, the source. A delivery's "lease" is its visibility timeout. To "settle" a delivery is
-// to delete the message (Ack), or to hide it until its retry (Nack). A message that is held, to return after a longer
-// wait, or parked, to wait for a person, is first copied to another queue: see transport_copy.go. The "session" is the
-// [lease.Session] through which the consumer receives and settles.
+// to delete the message (Ack), or to hide it until its retry (Nack). A message that is held or parked is first copied
+// to another queue: see transport_copy.go. The "session" is the [lease.Session] through which the consumer receives and
+// settles.
 
 import (
 	"context"

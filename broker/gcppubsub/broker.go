@@ -202,8 +202,7 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	return b.ownQueueName(queue, parkedSuffix), false
 }
 
-// HoldPlace names the subscription in which messages of queue are held: they cannot be processed yet, and wait there
-// until a consumer brings them back.
+// HoldPlace names the subscription in which messages of queue are held until a consumer brings them back.
 func (b *Broker) HoldPlace(queue string) string { return b.ownQueueName(queue, holdSuffix) }
 
 func (b *Broker) ownQueueName(queue, suffix string) string {

@@ -1,9 +1,9 @@
 package gcppubsub
 
-// To drain a subscription is to move its failed messages into the failure store, a database. A label on the
-// subscription records that, so that Holdfast's commands know that its messages are in the store. Messages that return
-// from the store to a dead-letter subscription wait in a second one, whose name ends in -back, because publishing to
-// the dead-letter topic would reach any other subscription of it too. A drain reads both.
+// To drain a subscription is to move its failed messages into the failure store. A label on the subscription records
+// that, so that Holdfast's commands know that its messages are in the store. Messages that return from the store to a
+// dead-letter subscription wait in a second one, whose name ends in -back, because publishing to the dead-letter topic
+// would reach any other subscription of it too. A drain reads both.
 
 import (
 	"context"

@@ -79,8 +79,8 @@ func (n names) ownQueue(s source, suffix string) ownQueue {
 	return ownQueue{n.project, s.base + suffix}
 }
 
-// receiptQueue names the queue on which consumers report the outcomes of replays to a failure store, Holdfast's
-// database of failed messages. Without a namespace, its id is holdfast-box-NAME.
+// receiptQueue names the queue on which consumers report the outcomes of replays to a failure store. Without a
+// namespace, its id is holdfast-box-NAME.
 func (n names) receiptQueue(name string) ownQueue {
 	return ownQueue{n.project, cmp.Or(n.namespace, label) + "-box-" + name}
 }

@@ -115,7 +115,7 @@ func (dest destination) encodePublished(m *broker.Message, target broker.Target)
 }
 
 // isReplay reports whether an operator sends m to a consumer again, perhaps edited. An import, by which a message is
-// put back from a file or from the database of failed messages, is no replay.
+// put back from a file or from the failure store, is no replay.
 func isReplay(m *broker.Message) bool {
 	return m.Headers[broker.HeaderImported] == nil && (m.Headers[broker.HeaderReplayID] != nil || m.Headers[broker.HeaderEdited] != nil)
 }

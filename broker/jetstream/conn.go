@@ -43,7 +43,7 @@ type conn struct {
 	outlasted sync.Map
 
 	// These report how replayed messages ended: watchers to the command that waits for them, and receipts to the
-	// database of failures.
+	// failure store.
 	watchers, receipts outcomePublisher
 
 	// Advisories are the server's notices about a consumer's messages. These count the recent ones.

@@ -97,8 +97,8 @@ func (s *session) watch() {
 func (s *session) Capabilities() broker.Capabilities {
 	caps := broker.Capabilities{
 		Broker: "NATS " + s.conn.nc.ConnectedServerVersion(),
-		// A hold is a long wait, which a consumer that expires may not outlast. Stamp means that a message can be given
-		// back with new failure headers, and Counts that the server counts deliveries.
+		// A consumer that expires may not outlast a hold. Stamp means that a message can be given back with new failure
+		// headers, and Counts that the server counts deliveries.
 		Delay: true, Hold: !s.source.transient(), Stamp: true, Counts: true,
 	}
 	// Order is kept only with one unacknowledged message at a time. Otherwise new messages pass those that await a

@@ -28,8 +28,8 @@ const (
 	// removalsInterval is how often a long scan reads what other scans have removed meanwhile.
 	removalsInterval = time.Second
 
-	// A held record (one that waits for a dependency) returns to its consumer when it is due. returnMargin is the time
-	// that a scan needs to copy and remove it first (4 s), and that the consumer needs to notice the removal.
+	// A held record returns to its consumer when it is due. returnMargin is the time that a scan needs to copy and
+	// remove it first (4 s), and that the consumer needs to notice the removal.
 	returnMargin = 4*time.Second + removalsMaxAge
 )
 

@@ -1,8 +1,8 @@
 package membroker
 
-// A failed message waits for its next attempt as a copy in a wait queue: a delay queue for a retry, or a hold queue for
-// a longer wait. A timer then returns the copy to its source, the queue from which it was consumed. With
-// [WithAttempts], a retry needs no copy.
+// A failed message waits for its next attempt as a copy in a wait queue: a delay queue for a retry, or a hold queue. A
+// timer then returns the copy to its source, the queue from which it was consumed. With [WithAttempts], a retry needs
+// no copy.
 
 import (
 	"time"

@@ -1,8 +1,8 @@
 package membroker
 
-// This file has the broker's side of a failure store, which is Holdfast's database of failed messages. A drain moves
-// messages from a queue into that store, and a courier publishes copies of them again. Consumers then report the
-// outcome of each replayed message as a receipt ([broker.News]) to a receipt queue, or "box".
+// This file has the broker's side of a failure store. A drain moves messages from a queue into that store, and a
+// courier publishes copies of them again. Consumers then report the outcome of each replayed message as a receipt
+// ([broker.News]) to a receipt queue, or "box".
 
 import (
 	"context"

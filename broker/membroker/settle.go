@@ -1,10 +1,10 @@
 package membroker
 
-// This file settles deliveries. A settlement's Fate is the outcome that the consumer has chosen. To delay, hold (delay
-// for a long time) or park (keep for a person) a message, the broker stores a copy in another queue, and then removes
-// the original. The copy carries the failure headers, [broker.Capture]. A reply is stored in the same way. What the
-// broker can do depends on the session's capabilities, by which it imitates different real brokers. A "crash" is a
-// delivery that is counted against its message.
+// This file settles deliveries. A settlement's Fate is the outcome that the consumer has chosen. To delay, hold or park
+// a message, the broker stores a copy in another queue, and then removes the original. The copy carries the failure
+// headers, [broker.Capture]. A reply is stored in the same way. What the broker can do depends on the session's
+// capabilities, by which it imitates different real brokers. A "crash" is a delivery that is counted against its
+// message.
 
 import (
 	"errors"

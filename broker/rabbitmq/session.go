@@ -19,9 +19,9 @@ import (
 // This file creates a session, watches for its end, and closes it. session_subscribe.go, delivery.go, settle.go and
 // acker.go follow a message through it.
 
-// session consumes one queue, the source, on one channel. When a message fails, it publishes a copy to a delay queue
-// (for a retry), the hold queue (for a long wait) or the parked queue (for a person), and then acknowledges the
-// original. A session that has ended is not reused: the caller opens a new one.
+// session consumes one queue, the source, on one channel. When a message fails, it publishes a copy to a delay queue,
+// the hold queue or the parked queue, and then acknowledges the original. A session that has ended is not reused: the
+// caller opens a new one.
 //
 // Two kinds of tag occur: a delivery tag numbers the deliveries of the channel, and a consumer tag names an AMQP
 // consumer. A probe is the check of the consumer's health, for which the caller calls Probe at intervals.
@@ -313,8 +313,8 @@ func (s *session) endWith(err error) error {
 // Closing a session has two parts: Close lets the work in progress finish, and teardown, which follows every end of a
 // session, gives the remaining messages back to the broker.
 
-// Close implements [broker.Session]. It stops consuming, and stops returning messages from the hold queue, where failed
-// ones wait. It then waits for the acknowledgements and copies in flight. It returns an error if ctx cuts some off.
+// Close implements [broker.Session]. It stops consuming, and stops returning messages from the hold queue. It then
+// waits for the acknowledgements and copies in flight. It returns an error if ctx cuts some off.
 func (s *session) Close(ctx context.Context) error {
 	s.mu.Lock()
 	alreadyClosing := s.closing

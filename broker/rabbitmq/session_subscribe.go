@@ -44,8 +44,7 @@ func (s *session) consume(ctx context.Context, prefetch int) error {
 	return s.subscribe(ctx, prefetch)
 }
 
-// subscribe starts a consumer. It also starts to bring back held messages: those that wait in a queue of their own
-// after failures. An error ends the session.
+// subscribe starts a consumer. It also starts to bring back held messages. An error ends the session.
 func (s *session) subscribe(ctx context.Context, prefetch int) error {
 	s.acks.setPrefetch(prefetch)
 	tag := s.nextTag(prefetch)

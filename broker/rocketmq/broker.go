@@ -150,6 +150,6 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	return b.names.parked(s), false
 }
 
-// HoldPlace returns the name that represents the held messages of queue, which are tried again after a long wait. It is
-// not a topic: they wait in the broker's timer, and cannot be browsed.
+// HoldPlace returns the name that represents the held messages of queue. It is not a topic: they wait in the broker's
+// timer, and cannot be browsed.
 func (b *Broker) HoldPlace(queue string) string { return queue + holdSuffix }

@@ -1,7 +1,7 @@
 package rocketmq
 
-// Holdfast can drain failed messages from a topic into a database, the failure store. A courier publishes them from
-// there again. This file saves what RocketMQ knows of a message beyond [broker.Message], and rebuilds the message.
+// Holdfast can drain failed messages from a topic into the failure store. A courier publishes them from there again.
+// This file saves what RocketMQ knows of a message beyond [broker.Message], and rebuilds the message.
 
 import (
 	"bytes"

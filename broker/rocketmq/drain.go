@@ -1,8 +1,8 @@
 package rocketmq
 
-// A drain moves the messages of a topic into Holdfast's database of failures, the failure store. RocketMQ cannot delete
-// a message, so the drain records its progress as tombstones in a companion topic (see tombstones.go). It writes
-// "floors": tombstones which say that a message and all before it in its message queue are removed.
+// A drain moves the messages of a topic into the failure store. RocketMQ cannot delete a message, so the drain records
+// its progress as tombstones in a companion topic (see tombstones.go). It writes "floors": tombstones which say that a
+// message and all before it in its message queue are removed.
 
 import (
 	"cmp"

@@ -43,7 +43,7 @@ const (
 	// place of that one.
 	propertyRetryOf = "RETRY_TOPIC"
 
-	// propertyHeld marks a copy that returns from a hold, which is a long wait in the broker's timer.
+	// propertyHeld marks a copy that returns from a hold in the broker's timer.
 	propertyHeld = "HOLDFAST_HELD"
 
 	// propertyForGroup marks a message that was sent to one group, whose tag filter must let it pass.

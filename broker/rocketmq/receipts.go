@@ -1,8 +1,7 @@
 package rocketmq
 
 // A receipt ([broker.News]) is a consumer's report on what became of a replayed message. Consumers send receipts to a
-// receipt queue, or "box", which is a topic on one broker. The failure store, a database of failed messages, collects
-// them there.
+// receipt queue, or "box", which is a topic on one broker. The failure store collects them there.
 
 import (
 	"context"

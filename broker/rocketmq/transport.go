@@ -4,9 +4,9 @@ package rocketmq
 // fetch that hides each message from other consumers for its "invisible time". That time is the message's lease. A
 // retry sets it to the retry delay.
 //
-// For a hold (a long wait) or a park, a copy is stored before the original is acknowledged. The copy carries failure
-// headers ([broker.Capture]). A held copy waits in the broker's timer, and then returns through the group's retry
-// topic. A parked copy stays in a topic of its own, for a person.
+// For a hold or a park, a copy is stored before the original is acknowledged. The copy carries failure headers
+// ([broker.Capture]). A held copy waits in the broker's timer, and then returns through the group's retry topic. A
+// parked copy stays in a topic of its own, for a person.
 
 import (
 	"context"

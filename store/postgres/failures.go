@@ -1,7 +1,7 @@
 package postgres
 
-// The failure store (package failures) keeps messages that consumers could not process. It writes its SQL once for all
-// databases, against [sqldb.DB]. This file implements that interface for PostgreSQL.
+// The failure store (package failures) writes its SQL once for all databases, against [sqldb.DB]. This file implements
+// that interface for PostgreSQL.
 //
 // The parameter doing says what a transaction is for, in the text of its error.
 

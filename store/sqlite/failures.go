@@ -1,7 +1,7 @@
 package sqlite
 
-// The failure store (package failures) keeps messages that consumers could not process. It writes its SQL once for all
-// databases, against [sqldb.DB]. This file implements that interface for SQLite.
+// The failure store (package failures) writes its SQL once for all databases, against [sqldb.DB]. This file implements
+// that interface for SQLite.
 //
 // The broker deletes a message once the failure store has committed it. So a write must fail if its commit might not be
 // readable later: if commits are not synced, if the file is damaged, or if it was replaced.

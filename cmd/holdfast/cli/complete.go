@@ -96,9 +96,9 @@ func asASCII(r rune) rune {
 	return r
 }
 
-// completeQueueNames returns the queue names that RabbitMQ's management API and the failure store (Holdfast's database
-// of failed messages) report within completionTimeout. includeHoldfastQueues adds the queues that Holdfast creates,
-// such as orders.parked. It does not open the broker, because that would start an embedded one.
+// completeQueueNames returns the queue names that RabbitMQ's management API and the failure store report within
+// completionTimeout. includeHoldfastQueues adds the queues that Holdfast creates, such as orders.parked. It does not
+// open the broker, because that would start an embedded one.
 func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeHoldfastQueues bool) (names []string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()

@@ -2,8 +2,7 @@ package condition
 
 // A message that fails its last attempt is either bad, or the victim of a broken service. By default, if the service
 // works for other messages, the consumer parks it, that is, moves it to a queue for a person. Otherwise it holds the
-// message: it tries it again after a long wait. So that people still see the error, it parks one message with that
-// error as a sample.
+// message. So that people still see the error, it parks one message with that error as a sample.
 
 import (
 	"maps"

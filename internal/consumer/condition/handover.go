@@ -175,7 +175,7 @@ func (m *Machine) PeersSucceed() bool { return m.handover.othersWork }
 
 // KeepsPlace reports whether a message that has met an outage may go back to its position in the partition at no cost.
 // It remembers the id, and agrees only once: a message that meets a second outage here may itself bring the dependency
-// down. So it must then spend one of its holds, the limited number of long waits (Config.Laps) before it is given up.
+// down. So it must then spend one of the holds that it may have (Config.Laps) before it is given up.
 func (m *Machine) KeepsPlace(id string) bool {
 	h := &m.handover
 	if h.keptPlaces == nil || len(h.keptPlaces) >= maxKeptPlaces {

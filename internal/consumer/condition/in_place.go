@@ -52,7 +52,7 @@ type OutageError struct {
 }
 
 // StepAsideTime is how long messages wait in place before one steps aside, and how long that one stays away. It is no
-// longer than a hold, the long wait that such a message would otherwise get.
+// longer than the hold that such a message would otherwise get.
 func (m *Machine) StepAsideTime() time.Duration { return min(stepAsideEvery, m.cfg.Hold) }
 
 // MayRetryInPlace records the error, and reports whether its message waits in place. If not, the message steps aside.

@@ -1,9 +1,9 @@
 package decide
 
 // The consumer settles most failed deliveries by publishing a copy, and acknowledging the original. The copy goes to a
-// delay queue (a retry), to the hold queue (a hold, which is a long wait), to the parked queue (for a person), or back
-// to its own queue (a stamped release). Its headers carry three counts: attempts, holds, and crashes, which are
-// deliveries that ended without a settlement. The functions here build such decisions.
+// delay queue (a retry), to the hold queue, to the parked queue (for a person), or back to its own queue (a stamped
+// release). Its headers carry three counts: attempts, holds, and crashes, which are deliveries that ended without a
+// settlement. The functions here build such decisions.
 
 import (
 	"time"

@@ -1,9 +1,8 @@
 package decide
 
 // A message that has failed its last attempt is either bad, or the victim of a broken service. A bad message is parked:
-// it moves to a queue for a person. By default, a possible victim is held: it runs again after a long wait, up to
-// Policy.Laps times. So that people still see the error, one victim of each error, for up to a few errors, is parked as
-// a sample.
+// it moves to a queue for a person. By default, a possible victim is held, up to Policy.Laps times. So that people
+// still see the error, one victim of each error, for up to a few errors, is parked as a sample.
 
 import (
 	"github.com/holdfast-mq/holdfast/broker"

@@ -1,10 +1,10 @@
 package decide
 
 // Policy and Facts are the inputs of every decision. A failed message usually goes on as a copy, whose failure headers
-// (broker.Capture) record its past. A retry waits for a delay of the backoff, and spends an attempt. A hold is a long
-// wait, and a message may have only so many: each counts as a lap. A turn is a later call for a message that a busy
-// service has refused, and spends nothing. A parked message waits in a queue for a person. The brake pauses the
-// consumer when most messages fail.
+// (broker.Capture) record its past. A retry waits for a delay of the backoff, and spends an attempt. A message may have
+// only so many holds: each counts as a lap. A turn is a later call for a message that a busy service has refused, and
+// spends nothing. A parked message waits in a queue for a person. The brake pauses the consumer when most messages
+// fail.
 
 import (
 	"time"

@@ -1,7 +1,7 @@
 package decide
 
 // This file turns a handler's error into a Result. An error can carry a verdict, which says what should become of the
-// message: holdfast.Retry, Discard, Park (keep it for a person), Hold (try it again after a long wait), and so on.
+// message: holdfast.Retry, Discard, Park, Hold, and so on.
 //
 // The service is the code behind the handler. Holdfast's own handlers, such as the sidecar that calls a service over
 // HTTP, can add a hint about the cause to a verdict. An attempt is one delivery, and may call the handler several

@@ -1,8 +1,8 @@
 package decide
 
 // If a failure is the service's fault, as when it is busy, the message should not pay with an attempt, or with one of
-// its limited holds (long waits in the hold queue). It gets a turn instead: a later call that costs neither, at a time
-// that the condition.Machine books.
+// its limited holds. It gets a turn instead: a later call that costs neither, at a time that the condition.Machine
+// books.
 
 import (
 	"github.com/holdfast-mq/holdfast/broker"

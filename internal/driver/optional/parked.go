@@ -34,8 +34,8 @@ type OtherParkedQueue struct {
 	// Shared says that any source may park there, so only its messages show whether this one does.
 	Shared bool
 
-	// Empty says that it certainly has no message, and that its messages are not being moved into a database (a
-	// failure store). It is never set together with Shared.
+	// Empty says that it certainly has no message, and that its messages are not being moved into a failure store. It
+	// is never set together with Shared.
 	Empty bool
 }
 

@@ -12,9 +12,9 @@ type RetryPlacer interface {
 	RetryPlace(queue string, delay time.Duration) string
 }
 
-// HoldTime returns how long a message waits in the hold queue, where failed messages spend their long waits. That is
-// the subscription's usual time. But if the message was postponed because the service is busy or otherwise at fault,
-// which its failure headers (Capture) show, the consumer may have chosen the time of its next call.
+// HoldTime returns how long a message waits in the hold queue. That is the subscription's usual time. But if the
+// message was postponed because the service is busy or otherwise at fault, which its failure headers (Capture) show,
+// the consumer may have chosen the time of its next call.
 func HoldTime(set broker.Settlement, sub broker.Subscription) time.Duration {
 	if set.Delay > 0 && set.Capture != nil && !set.Capture.RefusedSince.IsZero() {
 		return set.Delay

@@ -1,9 +1,9 @@
 package resolve
 
 // Most brokers accept several spellings of one queue, of which Holdfast stores one, the resolved name. Some code that
-// compares names cannot ask a broker: a search in the database of failed messages, or a check of which queues a team or
-// a user may see. It runs inside a database transaction, or on a machine that has no login for the broker. So serve,
-// the monitoring server, resolves the spellings of the queues that it knows in advance, and keeps the answers in that
+// compares names cannot ask a broker: a search in the failure store, or a check of which queues a team or a user may
+// see. It runs inside a database transaction, or on a machine that has no login for the broker. So serve, the
+// monitoring server, resolves the spellings of the queues that it knows in advance, and keeps the answers in that
 // database.
 
 import (

@@ -1,8 +1,8 @@
 package sift
 
-// A courier (broker.Courier) publishes messages that were read earlier, for example from the database of failed
-// messages, back to the broker. This file builds one for drivers whose publishing calls block. It runs several calls at
-// once, but publishes the copies with the same ordering key one after another.
+// A courier (broker.Courier) publishes messages that were read earlier, for example from the failure store, back to the
+// broker. This file builds one for drivers whose publishing calls block. It runs several calls at once, but publishes
+// the copies with the same ordering key one after another.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package sift
 
-// A drain empties a queue of failed messages into the failure store, a database. It reads a batch, passes it to keep,
-// which stores it, and only then removes it from the queue. It goes on until an error or the end of its context.
+// A drain empties a queue of failed messages into the failure store. It reads a batch, passes it to keep, which stores
+// it, and only then removes it from the queue. It goes on until an error or the end of its context.
 
 import (
 	"context"

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// A message in the failure store (Holdfast's database) lacks details of its form on SQS, such as the types of its
-// attributes, or the SNS envelope that the driver has taken off. The driver saves those as JSON, the wire record, in
-// the message's Native map (the driver's own data). This file reads that record for code that cannot import the driver.
+// A message in the failure store lacks details of its form on SQS, such as the types of its attributes, or the SNS
+// envelope that the driver has taken off. The driver saves those as JSON, the wire record, in the message's Native map
+// (the driver's own data). This file reads that record for code that cannot import the driver.
 
 // SQSWireKey is the key of the wire record in Native.
 const SQSWireKey = "letter"

@@ -1,5 +1,5 @@
 // Package edit turns the replay of a failed message into the replay of its edited form. It is shared by the replays
-// from a broker and those from the failure store, Holdfast's database of failed messages.
+// from a broker and those from the failure store.
 package edit
 
 import (

@@ -9,7 +9,7 @@ import (
 
 // Not every reader of a failed message has the rule that makes it secret. So the message can say so itself, in two
 // ways. A consumer calls [Mark] on the copy that it publishes, as for a retry, which replaces its errors for good. The
-// failure store, Holdfast's database of failed messages, calls [HideAs], which can be undone if the rule changes.
+// failure store calls [HideAs], which can be undone if the rule changes.
 
 // HiddenError replaces the error of a secret message, because that may quote the body. Readers recognise a secret
 // message by this text, so it is a stored format and must not change.

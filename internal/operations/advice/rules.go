@@ -189,8 +189,8 @@ func (e evidence) adviseStoppedConsumer() Advice {
 	return advice
 }
 
-// ForOutage returns the advice for messages that are held in these queues with the same error. Held messages wait in
-// the broker, and their consumer tries them again by itself.
+// ForOutage returns the advice for messages that are held in these queues with the same error. The consumer tries held
+// messages again by itself.
 func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 	var nextReturn time.Time
 	for _, q := range queues {

@@ -16,10 +16,9 @@ import (
 // end sooner.
 const maxWaitForReader = time.Second
 
-// Holds reads the hold queues of one broker, in which messages wait for some minutes until their consumer tries them
-// again. A scan hides the messages that it has fetched from everybody else, so two scans of one queue would each miss
-// some. The pages, replays and counts of a process therefore share one Holds, which has a lock for each queue. It is
-// safe for concurrent use.
+// Holds reads the hold queues of one broker. A scan hides the messages that it has fetched from everybody else, so two
+// scans of one queue would each miss some. The pages, replays and counts of a process therefore share one Holds, which
+// has a lock for each queue. It is safe for concurrent use.
 type Holds struct {
 	Driver broker.Sifter
 	Swept  bool // a running consumer takes its held messages for a moment at intervals, as on RabbitMQ

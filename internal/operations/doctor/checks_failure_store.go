@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// A failure store is a database into which holdfast serve moves the messages of parked and dead-letter queues. That is
-// called draining. Serve then groups the messages by their cause, and runs the plans that replay or discard them.
+// holdfast serve moves the messages of parked and dead-letter queues into the failure store. That is called draining.
+// Serve then groups the messages by their cause, and runs the plans that replay or discard them.
 
 // FailureFacts describes a failure store.
 type FailureFacts struct {

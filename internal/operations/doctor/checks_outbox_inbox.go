@@ -180,8 +180,8 @@ func findDatabaseClockSkew(f *Facts) []Finding {
 }
 
 // oldestParked returns the age of the oldest message that waits for a person, and says where it is: in a parked queue,
-// or in the failure store, a database of failed messages. It considers only messages whose work queue passes the filter
-// includes. Both results are zero if there is no such message whose age is known.
+// or in the failure store. It considers only messages whose work queue passes the filter includes. Both results are
+// zero if there is no such message whose age is known.
 func (f *Facts) oldestParked(includes func(queue string) bool) (oldest time.Duration, where string) {
 	oldest, where = f.oldestInFailureStore(includes)
 	if f.Broker != nil {

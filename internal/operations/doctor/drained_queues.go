@@ -6,9 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// holdfast serve can drain a queue of failed messages: it moves them into a database, the failure store. That such a
-// queue is empty does not mean that nothing has failed. So the store flags the queue on the broker, and this file reads
-// those flags.
+// holdfast serve can drain a queue of failed messages: it moves them into the failure store. That such a queue is empty
+// does not mean that nothing has failed. So the store flags the queue on the broker, and this file reads those flags.
 
 // isDrainedByStore reports whether a failure store has flagged the queue as one whose messages it takes. On RabbitMQ,
 // the flag is an exchange that is named after the queue.

@@ -74,8 +74,7 @@ type BrokerFacts struct {
 	Product string
 	Survey  broker.Survey
 
-	// Drained lists the parked queues whose messages are moved into a failure store, which is a database of failed
-	// messages.
+	// Drained lists the parked queues whose messages are moved into a failure store.
 	Drained []string
 }
 

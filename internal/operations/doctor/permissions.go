@@ -28,7 +28,7 @@ func (s *ServiceFacts) neededGrants() (all []topology.Grant) {
 }
 
 // source describes one queue of the service, with the settings that decide what its consumer declares. It assumes that
-// the consumer uses a hold queue, in which messages wait out an outage.
+// the consumer uses a hold queue.
 func (s *ServiceFacts) source(queue string) topology.Source {
 	return topology.Source{Queue: queue, Rungs: s.Rungs, Hold: true, SharedParked: s.SharedParked}
 }

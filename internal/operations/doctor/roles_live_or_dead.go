@@ -18,8 +18,8 @@ func NamedForFailures(queue string) bool { return queuename.ForFailures(queue) }
 // LiveOrDead judges a RabbitMQ queue. If its messages are work that a service has yet to do, whyLive gives the
 // evidence. If it is a dead-letter queue, dead is true. Both results are zero if the topology does not tell.
 //
-// A failure store (a database of failed messages) flags each queue that it empties. [Facts.RoleOf] takes a flagged
-// queue for a dead-letter queue. LiveOrDead does not rely on that flag.
+// A failure store flags each queue that it empties. [Facts.RoleOf] takes a flagged queue for a dead-letter queue.
+// LiveOrDead does not rely on that flag.
 func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 	v := f.vhost(vhost)
 	if v == nil || v.byName[queue] == nil {

@@ -19,8 +19,8 @@ const (
 	// paused consumer tries a message, or while a replayed message that has failed again is on its way to the store.
 	endDelay = 30 * time.Second
 
-	// holdEndDelay replaces endDelay for held messages, which wait for another try after their last attempt. A message
-	// is not counted as held during such a try, which may last for the sidecar's default timeout of a minute.
+	// holdEndDelay replaces endDelay for held messages. A message is not counted as held during such a try, which may
+	// last for the sidecar's default timeout of a minute.
 	holdEndDelay = 2 * time.Minute
 
 	// retention is how long the list keeps an ended incident whose last notification a webhook refuses. It keeps the

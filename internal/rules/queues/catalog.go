@@ -41,9 +41,8 @@ type Catalog struct {
 	// Holdfast's failure headers. source is the queue in which it failed, or "" if that is not known.
 	Read func(*broker.Stored) (recorded bool, source string)
 
-	// Stored reports whether the messages of a queue are moved into a failure store, which is Holdfast's database of
-	// failed messages. Such a queue may look empty on the broker, and have the store as its consumer. Stored may be
-	// nil.
+	// Stored reports whether the messages of a queue are moved into a failure store. Such a queue may look empty on the
+	// broker, and have the store as its consumer. Stored may be nil.
 	Stored func(queue string) bool
 
 	// StoredSources counts a queue's failed messages in that store by their source, with "" for unknown. It may be nil.

@@ -128,8 +128,7 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 	return ""
 }
 
-// isConsumed reports whether another client uses the messages of q. Holdfast's failure store, which moves failed
-// messages into a database, does not count.
+// isConsumed reports whether another client uses the messages of q. Holdfast's failure store does not count.
 func (c *Catalog) isConsumed(ctx context.Context, q FailureQueue) bool {
 	depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // an error shows later, when the queue is read
 	return (depth.Consumers > 0 || q.InUse != "") && !c.isMovedToStore(q.Name)

@@ -10,7 +10,7 @@ import (
 )
 
 // HasMessages is false only if a queue is certainly empty, or is gone. It is true for a queue that Holdfast empties
-// into its database of failed messages (the failure store), because the messages may be there.
+// into the failure store, because the messages may be there.
 func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
 	depth, err := broker.DescribeQueue(ctx, c.Driver, queue)
 	switch {

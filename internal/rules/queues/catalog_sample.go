@@ -81,7 +81,7 @@ func (s sample) mayHaveMessagesOf(source string) bool {
 }
 
 // cachedSample returns a sample of q, which the catalog reads only once. Its sources include those of the messages that
-// a failure store, Holdfast's database of failed messages, has taken out of q.
+// a failure store has taken out of q.
 func (c *Catalog) cachedSample(ctx context.Context, q FailureQueue) sample {
 	if known, found := c.samples.Load(q.Name); found {
 		return known.(sample)

@@ -10,8 +10,8 @@ import (
 const Uncounted = -1
 
 // FailedCount is the total of a queue's failed messages, wherever they lie. The locations are Holdfast's parked queue,
-// a dead-letter queue, Holdfast's database of failed messages, and the hold queue for messages that have had their last
-// attempt. Package contents adds them up. The zero value means that none has failed.
+// a dead-letter queue, the failure store, and the hold queue for messages that have had their last attempt. Package
+// contents adds them up. The zero value means that none has failed.
 type FailedCount struct {
 	// Failed is [Uncounted] if no message was found, but some may exist: a location could not be counted, or has dead
 	// letters that do not name their queue. So 0 proves that nothing has failed.

@@ -81,7 +81,7 @@ type FailureQueue struct {
 	Unexplained bool
 
 	// InUse takes the place of Live if the messages are known to have failed. It tells people why somebody else seems
-	// to use them, or is empty. Holdfast must not keep emptying such a queue into its database of failed messages.
+	// to use them, or is empty. Holdfast must not keep emptying such a queue into the failure store.
 	InUse string
 
 	// Forwards says that its messages go on to another queue when they expire, so they may be waiting retries.

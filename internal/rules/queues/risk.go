@@ -17,8 +17,8 @@ const (
 	Refuse              // the move is refused, unless a person accepts this very risk; see [Acceptable]
 )
 
-// Code names a kind of risk. People type these words, and Holdfast's database of failed messages keeps them. The texts
-// in risk_text.go say what each one means. "A replay's path" in docs/dev/design.md lists the steps for a new one.
+// Code names a kind of risk. People type these words, and the failure store keeps them. The texts in risk_text.go say
+// what each one means. "A replay's path" in docs/dev/design.md lists the steps for a new one.
 type Code string
 
 // The risks of a whole move.

@@ -8,8 +8,8 @@ import (
 )
 
 // A queue's failed messages can lie in three places: in dead-letter queues on the broker, in the failure store, and in
-// the hold, where they wait for another try after their last attempt. The hold also has messages that a handler has
-// postponed, and those have not failed. This file collects the counts, and package contents adds them up.
+// the hold. The hold also has messages that a handler has postponed, and those have not failed. This file collects the
+// counts, and package contents adds them up.
 
 // FailedParts says where the failed messages of a queue lie, as of a server's last poll.
 type FailedParts struct {

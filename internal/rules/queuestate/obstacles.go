@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
-// Several things can stop a queue at once: an operator's pause, a consumer that has paused itself, or a hold, in which
-// messages wait for a later try. A person who has ended one may think that work goes on. So the commands that resume a
-// queue then list what is left. A replica is a consumer that reports to serve, the monitoring server.
+// Several things can stop a queue at once: an operator's pause, a consumer that has paused itself, or a hold. A person
+// who has ended one may think that work goes on. So the commands that resume a queue then list what is left. A replica
+// is a consumer that reports to serve, the monitoring server.
 
 // Obstacle is something that stops or slows a queue, or that could not be checked.
 type Obstacle struct {

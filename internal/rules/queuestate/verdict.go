@@ -20,9 +20,8 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	v := j.verdict(f, lossWarning)
 	s.Advice = v.Incident.Remedy()
 
-	// The state may not yet show the held messages, which wait for another try after their last attempt or were
-	// postponed. But the list needs a pending incident for them already. Then a new error among the queue's stored
-	// messages waits for that alarm, and does not send its own.
+	// The state may not yet show the held messages, postponed ones included. But the list needs a pending incident for
+	// them already. Then a new error among the queue's stored messages waits for that alarm, and does not send its own.
 	if f.kind == "" && j.hold.latestCount() > 0 {
 		v.Incident.Kind = incident.Held
 		v.Incident.Text = j.hold.describeHold()

@@ -7,9 +7,8 @@ import (
 // These cases check [broker.Capabilities] in both directions: what a driver declares works, and what it does not
 // declare is refused and leaves the delivery open.
 //
-// A delivery is settled with a fate: done, delay (retry later), hold (wait long without spending an attempt; each wait
-// is a lap), park (set aside for a person) or release (give back). A capture is the failure headers on a copy of the
-// message. A stamp is a release that writes them.
+// A delivery is settled with a fate: done, delay (retry later), hold, park or release (give back). A capture is the
+// failure headers on a copy of the message. A stamp is a release that writes them.
 
 var capabilityCases = []testCase{
 	{name: "are_what_the_author_says", run: asDeclared},

@@ -14,9 +14,8 @@ import (
 )
 
 // These cases check that a message's body, headers and properties survive each copy that Holdfast makes of it: for a
-// retry, for a hold (a long wait, counted in laps), for parking (setting it aside for a person), and for a stamp
-// (giving it back with failure headers, which the code calls a capture). The handlers park and fail are the suite's:
-// they return holdfast.Park and a plain error.
+// retry, for a hold, for parking, and for a stamp (giving it back with failure headers, which the code calls a
+// capture). The handlers park and fail are the suite's: they return holdfast.Park and a plain error.
 
 var contentCases = []testCase{
 	{name: "a_parked_message_is_what_was_published", run: parkedAsPublished},

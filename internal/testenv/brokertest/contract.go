@@ -15,10 +15,9 @@ import (
 // docs/dev/conformance.md, so it stays even if another topic tests the same thing in more detail. contract_attempts.go
 // has the cases about attempt counts.
 //
-// To release a message is to give it back, and to reject or park it is to set it aside for a person. A hold is a long
-// wait that spends no attempt, and is counted in laps. The capture, which case names call record or stamp, is the
-// failure headers on a copy. Policy.Ladder is the backoff. A lease is how long a broker leaves an unsettled message
-// with one consumer.
+// To release a message is to give it back, and to reject or park it is to set it aside for a person. The capture, which
+// case names call record or stamp, is the failure headers on a copy. Policy.Ladder is the backoff. A lease is how long
+// a broker leaves an unsettled message with one consumer.
 //
 // Cases end with wantDepthsWithParked(n): the source queue is empty, and n messages are parked. wantEndWithParked(n)
 // also checks that nothing still waits for a retry or in a hold.

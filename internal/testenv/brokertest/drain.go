@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
-// These cases check what a failure store needs of a driver. That store is a database of failed messages. It drains a
-// parked queue (where failed messages wait for a person): [broker.Drainer] hands batches to a keep function, and
-// removes each batch once keep has succeeded. A sift is a scan of a queue, and the capture is a message's failure
-// headers. drain_replay.go has the cases in which messages leave the store again.
+// These cases check what a failure store needs of a driver. That store drains a parked queue (where failed messages
+// wait for a person): [broker.Drainer] hands batches to a keep function, and removes each batch once keep has
+// succeeded. A sift is a scan of a queue, and the capture is a message's failure headers. drain_replay.go has the cases
+// in which messages leave the store again.
 
 var drainCases = []testCase{
 	{name: "takes_what_a_sift_shows_and_what_arrives_later", run: drainTakes, requires: drains},

@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file has the cases of [drainCases] in which messages leave the failure store (a database of failed messages)
-// again. A [broker.Courier] publishes their copies: Send replays one, and Return puts it back into the queue from which
-// it was drained. A consumer reports the outcome of a replay in a receipt ([broker.News]), which waits in a receipt
-// queue, called a box. The capture is a message's failure headers, and Action.Stamp has the headers that a replay adds.
+// This file has the cases of [drainCases] in which messages leave the failure store again. A [broker.Courier] publishes
+// their copies: Send replays one, and Return puts it back into the queue from which it was drained. A consumer reports
+// the outcome of a replay in a receipt ([broker.News]), which waits in a receipt queue, called a box. The capture is a
+// message's failure headers, and Action.Stamp has the headers that a replay adds.
 //
 // To park a message is to set it aside for a person, and to drain a queue is to take its messages out for the store.
 // Of the helpers, fillParked(n) parks n messages and returns the parked queue's name. parkNext parks the message that
@@ -301,7 +301,7 @@ func receiptsWait(s *fixture) {
 	// On the side, check that the store's flag for a possible duplicate (its "mark") survives all the copies below.
 	a.Stamp[broker.HeaderRepeat] = "1"
 	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, a)))
-	// The copy is held once (a long wait, counted in Lap), retried once, and then parked, as far as the driver can.
+	// The copy is held once, retried once, and then parked, as far as the driver can.
 	consumer := s.startConsumer(s.client, func(_ context.Context, m *holdfast.Message) error {
 		switch {
 		case m.Lap == 0 && s.env.Capabilities.Hold:

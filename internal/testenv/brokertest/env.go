@@ -12,10 +12,9 @@ import (
 // Env describes a broker to the suite and lets the suite control it. Its functions may be called from several
 // goroutines at once.
 //
-// A source is a queue that is consumed. Its failed messages wait in its parked queue for a person. A hold is a long
-// wait that spends no attempt, in the source's hold queue. A lease is the time for which a broker leaves an unsettled
-// message with one consumer. Holdfast retries, holds or parks a message by publishing a copy, whose headers count its
-// failures. With Capabilities.Attempts, a retry needs no copy.
+// A source is a queue that is consumed. Its failed messages wait in its parked queue for a person. A lease is the time
+// for which a broker leaves an unsettled message with one consumer. Holdfast retries, holds or parks a message by
+// publishing a copy, whose headers count its failures. With Capabilities.Attempts, a retry needs no copy.
 //
 // Leave out an optional function if the broker has no such thing. The cases that need it are then not run.
 type Env struct {
@@ -173,8 +172,7 @@ type Env struct {
 	// outlets says that the clients of Open implement [broker.Outlets], and so can publish asynchronously. Run sets it.
 	outlets bool
 
-	// drains and collects say the same of [broker.Drainer] and [broker.Collector], which a database of failed messages
-	// needs.
+	// drains and collects say the same of [broker.Drainer] and [broker.Collector], which a failure store needs.
 	drains, collects bool
 }
 

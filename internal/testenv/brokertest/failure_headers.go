@@ -12,9 +12,9 @@ import (
 )
 
 // A copy of a failed message carries failure headers, called its capture or record. They have the counts of its
-// attempts, laps (long waits in a hold) and crashes, which decide when it is parked: set aside for a person. Any
-// producer can write such headers. With Env.OpenWay, a driver cannot tell them from Holdfast's own, and so believes
-// neither their origin nor their crashes. Forged attempts and laps only get a message parked sooner.
+// attempts, laps and crashes, which decide when it is parked: set aside for a person. Any producer can write such
+// headers. With Env.OpenWay, a driver cannot tell them from Holdfast's own, and so believes neither their origin nor
+// their crashes. Forged attempts and laps only get a message parked sooner.
 //
 // Cases that need "stamps" get genuine failure headers by having the driver give a message back with them.
 // hasPrivateReturnRoute is the opposite of Env.OpenWay. An "uncounted" queue shows no crashes at all.

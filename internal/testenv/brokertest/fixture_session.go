@@ -13,8 +13,8 @@ import (
 // This file has the helpers that call a driver's sessions directly, without a holdfast.Consumer. To settle a delivery
 // is to tell the driver its outcome, such as done or parked.
 
-// subscription describes the case's queue to a driver. Rungs are the delays of retries, Hold is the length of a long
-// wait that spends no attempt, and "*" allows replies to any address.
+// subscription describes the case's queue to a driver. Rungs are the delays of retries, Hold is the length of a hold,
+// and "*" allows replies to any address.
 func (s *fixture) subscription() broker.Subscription {
 	return broker.Subscription{Queue: s.queue, Rungs: backoffSchedule, Hold: holdTime, Replies: s.env.Capabilities.Replies, ReplyTo: []string{"*"}}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// A message's origin is the exchange, key and queue by which it first arrived. A copy for a retry or a hold (a long
-// wait) may come back by another route, so the origin is kept in the failure headers, called the capture. These cases
-// check that it lasts until the message is parked: set aside for a person.
+// A message's origin is the exchange, key and queue by which it first arrived. A copy for a retry or a hold may come
+// back by another route, so the origin is kept in the failure headers, called the capture. These cases check that it
+// lasts until the message is parked: set aside for a person.
 
 var originCases = []testCase{
 	{name: "is_recorded_on_the_first_failure_and_kept", run: originKept, needs: all(delays), requires: canPublishVia},

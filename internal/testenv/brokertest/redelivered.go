@@ -7,8 +7,8 @@ import (
 
 // These cases check Message.Redelivered. A handler may look for duplicates only if that flag is set, so it must be set
 // however the message came back: after a release (giving it back), a stamped release (as a copy with failure headers),
-// a lost session, a retry, a hold (a long wait), or a replay from the queue where failed messages are parked. An
-// uncounted source cannot tell a redelivery of the message itself from a first delivery.
+// a lost session, a retry, a hold, or a replay from the queue where failed messages are parked. An uncounted source
+// cannot tell a redelivery of the message itself from a first delivery.
 
 var redeliveredCases = []testCase{
 	{name: "is_false_for_a_first_delivery", run: firstDelivery},

@@ -15,8 +15,8 @@ import (
 // count the attempts. With Capabilities.Attempts there is no copy: the broker delays the message itself, and its
 // delivery count is the attempt. After the last attempt the message is parked: set aside for a person.
 //
-// A try is one call of the handler within an attempt, and a lap is one long wait for a dependency. A case ends with
-// wantEndWithParked(n), which checks that n messages are parked and that no others are left in any queue.
+// A try is one call of the handler within an attempt. A case ends with wantEndWithParked(n), which checks that n
+// messages are parked and that no others are left in any queue.
 
 var retryCases = []testCase{
 	{name: "a_first_delivery_is_attempt_1", run: firstDelivery},

@@ -11,9 +11,9 @@ import (
 // These cases check [broker.Delivery].Settle, which tells the driver a delivery's outcome, called its fate. They use
 // done, park (copy it to the parked queue, where it waits for a person) or release (give it back).
 //
-// The capture is the failure headers on a copy. It counts the message's attempts, its laps (long waits for a
-// dependency) and its crashes (deliveries that ended without a settlement). A stamped release gives the message back
-// as a copy with a capture. Facts is what the driver tells the consumer about a delivery.
+// The capture is the failure headers on a copy. It counts the message's attempts, its laps and its crashes (deliveries
+// that ended without a settlement). A stamped release gives the message back as a copy with a capture. Facts is what
+// the driver tells the consumer about a delivery.
 //
 // Env.Cut drops a client's connections. wantDepthsWithParked(n) checks that the case's queue is empty, and that n
 // messages are parked. wantEndWithParked also checks that no copy waits for a retry.

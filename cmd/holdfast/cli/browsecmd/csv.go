@@ -19,8 +19,8 @@ type messageCSV struct {
 	hiding  *cmdutil.Hiding
 }
 
-// newMessageCSV warns if a failure store (Holdfast's database of failed messages) is configured, but cannot be read.
-// The file then lacks the masks that the store's rules ask for, and people pass such files on to others.
+// newMessageCSV warns if a failure store is configured, but cannot be read. The file then lacks the masks that the
+// store's rules ask for, and people pass such files on to others.
 func newMessageCSV(w *csvlist.Writer, session *queuesession.Session, fields []string) *messageCSV {
 	c := &messageCSV{Writer: w, session: session, fields: fields, hiding: session.Runtime.Hiding()}
 	storeErr := session.Broker.StoreErr

@@ -10,8 +10,8 @@ import (
 )
 
 // holdfast parked lists failed messages: those that a Holdfast consumer has parked in a queue of its own, dead letters,
-// and held ones, which wait in a hold queue for an outage to end. It sorts them into groups that have the same error,
-// and suggests the next commands. Start with [parked], which names each step.
+// and held ones. It sorts them into groups that have the same error, and suggests the next commands. Start with
+// [parked], which names each step.
 
 // parkedFlags are the flags of holdfast parked.
 type parkedFlags struct {
@@ -57,7 +57,7 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 		return err
 	}
 
-	// Without a broker, list the failure store, a database into which holdfast serve moves failed messages.
+	// Without a broker, list the failure store.
 	inStore, err := f.chooseStore(ctx, r, req)
 	if err != nil {
 		return err

@@ -109,8 +109,8 @@ func (a advisor) showCommand(e triage.Entry) string {
 }
 
 // showSearches reports whether holdfast show is sure to search failureQueue without --from, given only the name of
-// source. It looks in the source's main failure queue, and in its hold queue, where messages wait out an outage. But it
-// skips the hold queue if reading that has side effects.
+// source. It looks in the source's main failure queue, and in its hold queue. But it skips the hold queue if reading
+// that has side effects.
 func (a advisor) showSearches(source, failureQueue string) bool {
 	if a.commands.allowsSideEffects || !slices.Contains(a.req.sources, source) {
 		return false

@@ -31,8 +31,8 @@ const (
 	// queuePlaceholder is the value of --to-queue where the user must fill in the name.
 	queuePlaceholder = "QUEUE"
 
-	// whyFlag supplies the reason for the audit log, which a replay from the failure store (Holdfast's database) needs.
-	// On a terminal the replay asks for it instead.
+	// whyFlag supplies the reason for the audit log, which a replay from the failure store needs. On a terminal the
+	// replay asks for it instead.
 	whyFlag = "--why REASON"
 )
 

@@ -75,8 +75,8 @@ func (q *queueRead) skipTaken() {
 	q.outcome.Gone = 0
 }
 
-// skipUnreachedHeld is for a hold queue, in which messages wait out an outage. It counts as skipped the messages that
-// the broker has counted there, but has not handed out.
+// skipUnreachedHeld is for a hold queue. It counts as skipped the messages that the broker has counted there, but has
+// not handed out.
 func (q *queueRead) skipUnreachedHeld() {
 	unreached := q.depth.Messages - q.outcome.Total
 	if q.Found.Role == queues.RoleHold && q.outcome.Incomplete != "" && unreached > 0 {

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// storeListing is holdfast parked for a person who has no broker, but a failure store: the database into which holdfast
-// serve moves failed messages. They reach it directly, or through a console.
+// storeListing is holdfast parked for a person who has no broker, but a failure store. They reach it directly, or
+// through a console.
 type storeListing struct {
 	*cmdutil.Runtime
 	req    *parkedRequest

@@ -51,8 +51,7 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 	ctx := cmd.Context()
 	id := operands[len(operands)-1]
 
-	// An id without a queue means the failure store, a database into which holdfast serve moves failed messages. The
-	// exception is a position, such as #1, in the queue of --from.
+	// An id without a queue means the failure store. The exception is a position, such as #1, in the queue of --from.
 	var typedQueue string
 	if len(operands) > 1 {
 		typedQueue = operands[0]

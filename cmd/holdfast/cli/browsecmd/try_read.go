@@ -17,7 +17,7 @@ import (
 )
 
 // sampleReader fills the sample, the messages that holdfast try sends to a service. They come from an export, from the
-// failure store (Holdfast's database of failed messages), or from the failure queues of a named queue.
+// failure store, or from the failure queues of a named queue.
 //
 // A message's position counts from 0, and the store's numbers count from 1. So a stored message's position is its
 // number minus one.

@@ -19,9 +19,9 @@ import (
 //   - credentials, which are recognised by their shape, such as the password in a URL
 //   - all of a secret message, which is one that the setting sensitive_keys matches
 //
-// The two settings come from the file in HOLDFAST_CONFIG, and from the policy of the failure store (Holdfast's
-// database) if the command has opened one. Text for people gets every mask. Output for programs, such as JSON and
-// --body, gets fewer, because scripts need whole messages. hiding_rules.go loads the settings.
+// The two settings come from the file in HOLDFAST_CONFIG, and from the policy of the failure store if the command has
+// opened one. Text for people gets every mask. Output for programs, such as JSON and --body, gets fewer, because
+// scripts need whole messages. hiding_rules.go loads the settings.
 //
 // A "view" is a message with one such set of masks, from package masked.
 

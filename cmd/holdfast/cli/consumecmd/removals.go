@@ -10,8 +10,8 @@ import (
 )
 
 // A RabbitMQ policy with a TTL or a length limit may also match the queues in which Holdfast keeps failed messages: the
-// parked queue, where they wait for a person, and the hold queue, where they wait for a later try. The broker would
-// then silently delete them. consume --check fails for such a policy, and a normal start warns of it.
+// parked queue and the hold queue. The broker would then silently delete them. consume --check fails for such a policy,
+// and a normal start warns of it.
 
 const (
 	deletingPolicyRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, holdfast serve can save the parked messages, but not those that are held or wait for a retry"

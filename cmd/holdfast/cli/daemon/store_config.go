@@ -15,9 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// ConfigFlags configure a failure store, the database into which serve moves failed messages, and the brokers that they
-// come from. A flag overrides the file, and the file overrides an environment variable, because a variable such as
-// DATABASE_URL may be set for another program.
+// ConfigFlags configure a failure store, and the brokers whose failed messages it takes. A flag overrides the file, and
+// the file overrides an environment variable, because a variable such as DATABASE_URL may be set for another program.
 type ConfigFlags struct {
 	file    string
 	Ingest  []string // --ingest: the queues whose failed messages go into the store

@@ -140,8 +140,8 @@ func (f *doctorFlags) prepare(r *cmdutil.Runtime) (*doctorRun, error) {
 		return nil, err
 	}
 	d.sourceConfig, err = f.sources.config(r)
-	// A single run also compares the counters in the database of failed messages with its rows. That takes about a second
-	// for a million rows.
+	// A single run also compares the counters in the failure store with its rows. That takes about a second for a
+	// million rows.
 	d.sourceConfig.Recount = !f.watch
 	return d, err
 }

@@ -55,8 +55,8 @@ func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error)
 // targets returns base, followed by the brokers in the configuration file of holdfast serve. It ignores that file if a
 // flag picks one broker.
 //
-// The file may also name a failure store, Holdfast's database of failed messages. The first target gets that store,
-// unless base already names a database that can hold one.
+// The file may also name a failure store. The first target gets that store, unless base already names a database that
+// can hold one.
 func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.GatherConfig) ([]app.GatherTarget, error) {
 	configFile := r.FlagOrEnv("", cmdutil.ConfigVariables)
 	flagPicksBroker := r.BrokerURL != "" || f.management.URL != ""

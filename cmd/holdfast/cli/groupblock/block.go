@@ -58,8 +58,7 @@ func CountText(n int64, atLeast bool) string {
 	return textfmt.Number(n)
 }
 
-// OfStored describes a group of the failure store, Holdfast's database of failed messages. The store has already masked
-// its secrets.
+// OfStored describes a group of the failure store. The store has already masked its secrets.
 func OfStored(g *failures.Group) Block {
 	return Block{ID: g.ID, Count: g.Count, Headline: WithQueues(cmp.Or(g.Headline, g.Title), g.Queues), Example: g.Example, Hint: g.Hint}
 }

@@ -1,5 +1,5 @@
 // Package logincmd implements holdfast login and holdfast logout. A login saves a personal token for a web console.
-// Commands then reach the failure store, Holdfast's database of failed messages, through that console's API.
+// Commands then reach the failure store through that console's API.
 package logincmd
 
 import (

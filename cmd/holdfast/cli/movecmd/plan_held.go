@@ -20,9 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Held messages wait in a hold queue on the broker, even if a failure store drains the other failure queues of their
-// source. A replay's plan takes them along, so that they too wait for its approval. Other plans leave them, and the
-// command says so.
+// Held messages stay on the broker, even if a failure store drains the other failure queues of their source. A replay's
+// plan takes them along, so that they too wait for its approval. Other plans leave them, and the command says so.
 
 // findHolds counts the selected messages in the command's hold queues, if its plan may take them.
 func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Notices) {

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replay runs holdfast replay, which sends failed messages back to their queue. Those that are in a failure store (a
-// database) are sent by a plan, a stored job that holdfast serve carries out. The command itself sends those that are
-// still on the broker. "A replay's path" in docs/dev/design.md names the code behind each step.
+// replay runs holdfast replay, which sends failed messages back to their queue. Those that are in a failure store are
+// sent by a plan, a stored job that holdfast serve carries out. The command itself sends those that are still on the
+// broker. "A replay's path" in docs/dev/design.md names the code behind each step.
 func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []string) (err error) {
 	// A filter or numbers without a queue mean the failure store, and need no broker.
 	inStore, queueNames, err := f.selector.ChooseStore(ctx, r, &f.where, operands)
@@ -59,7 +59,7 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 	sources := session.Queues.Named.Sources
 	options.Named = sources // A message's headers may be forged, but a queue that the user has named is safe to send to.
 
-	// Say so if a source may have held messages (set aside during an outage) that this broker cannot show.
+	// Say so if a source may have held messages that this broker cannot show.
 	notesOnUncountedHolds(ctx, session).Print(r)
 
 	// Decide who sends the messages: a plan, the command, or both if the store has only some of them.

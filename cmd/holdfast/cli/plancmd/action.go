@@ -88,10 +88,9 @@ func leavesOutMatches(p *failures.Plan) bool {
 	return len(p.Refused) > 0 || len(p.Taken) > 0 || p.Held.Missed()
 }
 
-// decideHeldAndWrappers decides whether a replay takes two special kinds of message. Held messages wait on the broker
-// for a later try. The replay takes them only if a holdfast serve has offered to send them; otherwise NameHeld tells
-// the user of them. Wrappers are dead letters that look like an error report around the real message. It takes those
-// only if a person will see the preview and be asked.
+// decideHeldAndWrappers decides whether a replay takes two special kinds of message. The replay takes them only if a
+// holdfast serve has offered to send them; otherwise NameHeld tells the user of them. Wrappers are dead letters that
+// look like an error report around the real message. It takes those only if a person will see the preview and be asked.
 func (a *Action) decideHeldAndWrappers(session *storesession.Session) {
 	a.IncludeHeld = a.IncludeHeld && session.Snapshot.ReplaysHeld
 	a.AcceptWrappers = a.Kind == failures.Replay && session.StdinTerminal && !session.Yes

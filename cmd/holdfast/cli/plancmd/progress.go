@@ -63,7 +63,7 @@ func progressText(p *failures.Plan) string {
 		}
 		parts = storesession.AppendCount(parts, name, p.Fates[s])
 	}
-	// Held messages wait on the broker for a later try. Some had left their hold queue before the plan reached them.
+	// Some held messages had left their hold queue before the plan reached them.
 	parts = storesession.AppendCount(parts, "back by themselves", p.Held.Gone)
 	parts = storesession.AppendCount(parts, "still held", p.Held.Left)
 	var skipped int64

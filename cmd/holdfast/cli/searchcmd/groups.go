@@ -21,8 +21,7 @@ import (
 )
 
 // The command holdfast groups is the overview of what fails. A group is the messages that failed for the same reason.
-// The list combines the messages in the failure store with those that are held: they have failed their last attempt,
-// and wait on the broker for a later try. Start with [overview.show].
+// The list combines the messages in the failure store with those that are held. Start with [overview.show].
 
 // NewGroups returns the command holdfast groups.
 func NewGroups(r *cmdutil.Runtime) *cobra.Command {

@@ -13,7 +13,7 @@ import (
 )
 
 // FailedGroups has the failed messages that match a filter, grouped by their error. It covers those in the failure
-// store, and those that are held: they wait on their broker for a later try.
+// store, and those that are held.
 type FailedGroups struct {
 	Stored   failures.GroupList
 	Unstored unstored.Messages // still on a broker: held messages, and others that were only counted

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// heldReadWait is how long a list waits for holdfast serve to read the hold queues, in which failed messages wait on
-// the broker for another try. After that, the list uses the counts from serve's last poll, which lack the errors.
+// heldReadWait is how long a list waits for holdfast serve to read the hold queues. After that, the list uses the
+// counts from serve's last poll, which lack the errors.
 const heldReadWait = 30 * time.Second
 
 // Unstored describes the failed messages that are still on their broker. It passes nil to [unstored.Of] if the hold

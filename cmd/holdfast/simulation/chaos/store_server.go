@@ -17,8 +17,7 @@ import (
 )
 
 // With [Config.Serve], a run also tests "holdfast serve". That server moves parked (finally failed) messages from the
-// broker into a database, the failure store. It also carries out plans, which are stored jobs that replay such
-// messages.
+// broker into the failure store. It also carries out plans, which are stored jobs that replay such messages.
 
 // unreachableManagement is a URL for RabbitMQ's management API at which nobody can listen. With a real one, serve would
 // browse the first messages of other people's parked queues.

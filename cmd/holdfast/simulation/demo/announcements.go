@@ -8,8 +8,8 @@ import (
 )
 
 // These are the sentences that the demo prints as it goes. An order is parked when it has finally failed, and then
-// waits in a database, the failure store. A plan is a job that replays parked orders. It tries one first, and stops by
-// itself if that one fails again.
+// waits in the failure store. A plan is a job that replays parked orders. It tries one first, and stops by itself if
+// that one fails again.
 
 const (
 	verdictsText = "an error is retried, Busy means later, and Park means never"

@@ -9,7 +9,7 @@ import (
 )
 
 // A demo keeps its state in one folder, so that a later run can continue: its ledger of handled orders, the failure
-// store (a database for the orders that have failed), and the broker's data.
+// store, and the broker's data.
 
 // storeFile is the failure store's SQLite file.
 const storeFile = "store.db"

@@ -76,6 +76,8 @@ var recordings = map[string]func(*deployment){
 	"binary-property":      (*deployment).leaveBinaryProperty,
 	"inferred":             (*deployment).leaveInferredFailure,
 	"hold-alarm":           (*deployment).leaveHoldAlarm,
+	"queue-names-sqlite":   func(s *deployment) { s.onSQLite().leaveQueueNames() },
+	"queue-names-postgres": func(s *deployment) { s.onPostgres().leaveQueueNames().savePostgres() },
 	"held-plan-sqlite":     func(s *deployment) { s.onJetStream().onSQLite().leaveHeldPlan() },
 	"held-plan-postgres":   func(s *deployment) { s.onJetStream().onPostgres().leaveHeldPlan().savePostgres() },
 	"steering-sqlite":      func(s *deployment) { s.onJetStream().onSQLite().leaveSteering() },

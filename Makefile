@@ -79,7 +79,7 @@ race: ## run the concurrent code that needs no server with the race detector
 fuzz: ## fuzz every parser for 20 s (FUZZTIME)
 	@scripts/fuzz
 
-mutations: ## break the code on purpose, and check that a test fails each time; needs make services; ARGS='-part outbox' chooses
+mutations: ## break the code on purpose, and check that a test fails each time; needs make services; ARGS=-check only checks that they apply
 	@go run ./test/mutations $(ARGS)
 
 bench: ## measure, and write docs/dev/benchmarks.md; two hours on a quiet machine, or ten minutes with PARTS=headline; needs make services

@@ -169,10 +169,6 @@ jobs:
 
   mutations:
     if: github.event_name == 'schedule'
-    strategy:
-      fail-fast: false
-      matrix:
-        shard: [1, 2, 3, 4, 5, 6]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -183,6 +179,4 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/debian
-      - run: make setup services mutations ARGS="-shard $SHARD"
-        env:
-          SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
+      - run: make setup services mutations

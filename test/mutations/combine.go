@@ -43,8 +43,7 @@ func combine(list []mutation, activeFile string) (map[string][]byte, error) {
 	combined := map[string]*combinedFile{}
 	files := map[string][]byte{}
 	for _, m := range list {
-		folder := path.Dir(m.file)
-		if err := addPackage(combined, folder); err != nil {
+		if err := addPackage(combined, m.in); err != nil {
 			return nil, err
 		}
 		f := combined[m.file]
@@ -54,7 +53,7 @@ func combine(list []mutation, activeFile string) (map[string][]byte, error) {
 		if err := f.add(m); err != nil {
 			return nil, err
 		}
-		files[path.Join(folder, "active_mutation.go")] = fmt.Appendf(nil, switchSource, f.original.Name.Name, activeFile)
+		files[path.Join(m.in, "active_mutation.go")] = fmt.Appendf(nil, switchSource, f.original.Name.Name, activeFile)
 	}
 	for more := true; more; {
 		more = slices.ContainsFunc(slices.Collect(maps.Values(combined)), (*combinedFile).followVariables)
@@ -105,7 +104,7 @@ func (f *combinedFile) content() []byte {
 
 // add takes a mutation that changes one declaration. It may also add some.
 func (f *combinedFile) add(m mutation) error {
-	content, err := m.apply(".")
+	content, err := m.apply()
 	if err != nil {
 		return err
 	}

@@ -5,16 +5,14 @@
 //
 //	make mutations                            all of them
 //	go run ./test/mutations NAME...           only these, with the output of their tests
-//	go run ./test/mutations -part outbox      those whose part matches this regular expression, in any case
-//	go run ./test/mutations -file ^broker/    those whose file matches
+//	go run ./test/mutations -in ^broker/      those that change a folder that matches this regular expression
 //	go run ./test/mutations -pkg ^test/kafka  those whose test is in a folder that matches
-//	go run ./test/mutations -shard 2/6        every sixth, beginning with the second
+//	go run ./test/mutations -check            only check that they apply, which needs no services
 //
 // It exits with 0 only if every mutation was caught. The output of each test is in test-logs/mutations.
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -26,31 +24,31 @@ import (
 )
 
 const (
-	logDir    = "test-logs/mutations"
-	listFiles = "test/mutations/list_*.go"
+	logDir           = "test-logs/mutations"
+	listFiles        = "test/mutations/list_*.go"
+	requiredTestFile = "test/runner/required_tests.txt"
 )
 
 // choice selects the mutations that meet all its conditions.
 type choice struct {
-	names           []string
-	part, file, pkg string // regular expressions
-	shard           shard
+	names   []string
+	in, pkg string // regular expressions
 }
 
 func main() {
 	var c choice
-	flag.StringVar(&c.part, "part", "", "run the mutations whose part matches this `regexp`")
-	flag.StringVar(&c.file, "file", "", "run the mutations whose file matches this `regexp`")
+	flag.StringVar(&c.in, "in", "", "run the mutations that change a folder that matches this `regexp`")
 	flag.StringVar(&c.pkg, "pkg", "", "run the mutations whose test is in a folder that matches this `regexp`")
-	flag.Func("shard", "run only share `I/N` of the mutations, such as 2/6", c.shard.set)
-	tests := flag.Bool("tests", false, "print the tests that make test and make test-servers must run as JSON, and run nothing")
+	checkOnly := flag.Bool("check", false, "check that the mutations apply and name required tests, and run nothing")
 	flag.Parse()
 	c.names = flag.Args()
-	var err error
-	if *tests {
-		err = printRequiredTests()
-	} else {
-		err = run(c)
+	chosen, err := load(c)
+	switch {
+	case err != nil:
+	case *checkOnly:
+		fmt.Printf("%d mutations apply\n", len(chosen))
+	default:
+		err = run(chosen, len(c.names) > 0)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mutations:", err)
@@ -58,22 +56,21 @@ func main() {
 	}
 }
 
-// printRequiredTests is for test/runner.
-func printRequiredTests() error {
-	var tests []map[string]string
-	for _, m := range mutations {
-		if m.pkg != "test/rocketmq" && !m.needsCluster {
-			tests = append(tests, map[string]string{"Mutation": m.name, "Folder": m.pkg, "Name": m.test})
-		}
-	}
-	return json.NewEncoder(os.Stdout).Encode(tests)
-}
-
-func run(c choice) error {
+// load returns the chosen mutations with their files, or all that is wrong with them.
+func load(c choice) ([]mutation, error) {
 	chosen, err := c.choose(mutations)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	requiredTests, err := os.ReadFile(requiredTestFile)
+	if err != nil {
+		return nil, err
+	}
+	chosen, err = locateAll(chosen)
+	return chosen, errors.Join(err, checkTestsAreRequired(chosen, string(requiredTests)))
+}
+
+func run(chosen []mutation, showCaught bool) error {
 	if err := os.MkdirAll(logDir, 0o755); err != nil {
 		return err
 	}
@@ -89,7 +86,7 @@ func run(c choice) error {
 		r := t.try(m)
 		results = append(results, r)
 		fmt.Printf("%-8s %4.0fs  %-36s  %s (%s)\n", r.outcome, time.Since(began).Seconds(), m.name, m.test, m.pkg)
-		if len(c.names) > 0 || r.outcome != caught {
+		if showCaught || r.outcome != caught {
 			fmt.Println(r.details)
 		}
 		if err := os.WriteFile(filepath.Join(logDir, m.name+".txt"), []byte(r.details), 0o644); err != nil {
@@ -109,15 +106,14 @@ func (c choice) choose(all []mutation) (chosen []mutation, err error) {
 			return nil, fmt.Errorf("no mutation is named %q: see %s", name, listFiles)
 		}
 	}
-	part, partErr := regexp.Compile("(?i)" + c.part)
-	file, fileErr := regexp.Compile(c.file)
+	in, inErr := regexp.Compile(c.in)
 	pkg, pkgErr := regexp.Compile(c.pkg)
-	if err := errors.Join(partErr, fileErr, pkgErr); err != nil {
+	if err := errors.Join(inErr, pkgErr); err != nil {
 		return nil, err
 	}
-	for i, m := range all {
+	for _, m := range all {
 		named := len(c.names) == 0 || slices.Contains(c.names, m.name)
-		if named && c.shard.has(i) && part.MatchString(m.part) && file.MatchString(m.file) && pkg.MatchString(m.pkg) {
+		if named && in.MatchString(m.in) && pkg.MatchString(m.pkg) {
 			chosen = append(chosen, m)
 		}
 	}

@@ -2,26 +2,28 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
+	"path"
+	"slices"
+	"strings"
 )
 
 // mutation is one way to break Holdfast, and the test that must notice it.
 type mutation struct {
 	name string
-	part string // of Holdfast, which the flag -part selects
 	harm string // what the broken program does
 
-	// In file, the text from must occur exactly once. It is replaced by to. Change the body of a function, or the value
-	// of a string constant: any other change to Go costs a compilation of its own.
-	file, from, to string
+	// The text from must occur exactly once in the source files of the folder in, without its tests and subfolders. It is
+	// replaced by to. Change the body of a function, or the value of a string constant: any other change to Go costs a
+	// compilation of its own.
+	in, from, to string
 
 	// test is the whole name of a test or a subtest in the folder pkg.
-	// make test or make test-servers runs it, unless it needs RocketMQ or a cluster.
 	pkg, test string
 
-	needsCluster bool // of brokers
+	file string // locate sets it
 }
 
 // outcome is what came of a mutation. The set is closed.
@@ -52,15 +54,67 @@ func countCaught(results []result) (n int) {
 	return n
 }
 
-// apply returns the broken content of the mutation's file.
-func (m mutation) apply(root string) ([]byte, error) {
-	source, err := os.ReadFile(filepath.Join(root, m.file))
-	if n := bytes.Count(source, []byte(m.from)); err == nil && n != 1 {
-		err = fmt.Errorf("%s has this text %d times, not once:\n%s", m.file, n, m.from)
-	}
+// locate returns the mutation with its file. A mutation names only a folder, so that it outlasts a move of code between
+// the files of a package.
+func (m mutation) locate() (mutation, error) {
+	entries, err := os.ReadDir(m.in)
 	if err != nil {
-		return nil, fmt.Errorf("mutation %s no longer applies: %w\nChange it in test/mutations/list_*.go so that it does the same harm: %s\n"+
-			"Then check it with: go run ./test/mutations %[1]s", m.name, err, m.harm)
+		return m, err
 	}
-	return bytes.Replace(source, []byte(m.from), []byte(m.to), 1), nil
+	var found []string
+	for _, entry := range entries {
+		if !isSource(entry.Name()) {
+			continue
+		}
+		file := path.Join(m.in, entry.Name())
+		content, err := os.ReadFile(file)
+		if err != nil {
+			return m, err
+		}
+		found = append(found, slices.Repeat([]string{file}, bytes.Count(content, []byte(m.from)))...)
+	}
+	if len(found) != 1 {
+		return m, fmt.Errorf("%s has this text %d times, not once %v:\n%s", m.in, len(found), found, m.from)
+	}
+	m.file = found[0]
+	return m, nil
+}
+
+// isSource leaves out the tests of Go. Those of Python and Node have folders of their own.
+func isSource(name string) bool {
+	return slices.Contains([]string{".go", ".py", ".js"}, path.Ext(name)) && !strings.HasSuffix(name, "_test.go")
+}
+
+// locateAll reports every mutation that does not apply, so that one run shows all that a change has outdated.
+func locateAll(list []mutation) (located []mutation, err error) {
+	for _, m := range list {
+		m, locateErr := m.locate()
+		if locateErr != nil {
+			err = errors.Join(err, fmt.Errorf("%s does not apply: %w\nChange it in %s so that it does the same harm: %s", m.name, locateErr, listFiles, m.harm))
+		}
+		located = append(located, m)
+	}
+	return located, err
+}
+
+// checkTestsAreRequired reports every mutation whose test the runner's list lacks, since CI may not run that test.
+func checkTestsAreRequired(list []mutation, requiredTests string) (err error) {
+	required := map[[2]string]bool{}
+	for line := range strings.Lines(requiredTests) {
+		if fields := strings.Fields(line); len(fields) >= 2 {
+			required[[2]string(fields)] = true
+		}
+	}
+	for _, m := range list {
+		if !required[[2]string{m.pkg, m.test}] {
+			err = errors.Join(err, fmt.Errorf("%s names a test that %s lacks: %s %s", m.name, requiredTestFile, m.pkg, m.test))
+		}
+	}
+	return err
+}
+
+// apply returns the broken content of a located mutation's file.
+func (m mutation) apply() ([]byte, error) {
+	source, err := os.ReadFile(m.file)
+	return bytes.Replace(source, []byte(m.from), []byte(m.to), 1), err
 }

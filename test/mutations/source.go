@@ -28,8 +28,6 @@ func parseSource(file string, content []byte) (source, error) {
 
 func (s source) offset(p token.Pos) int { return int(p - s.FileStart) }
 
-func (s source) between(from, to token.Pos) string {
-	return string(s.content[s.offset(from):s.offset(to)])
+func (s source) text(n ast.Node) string {
+	return string(s.content[s.offset(n.Pos()):s.offset(n.End())])
 }
-
-func (s source) text(n ast.Node) string { return s.between(n.Pos(), n.End()) }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -58,7 +57,7 @@ func (t *tester) combinable(list []mutation) []mutation {
 	}
 	var first, rest []mutation
 	for _, m := range list {
-		if path.Dir(m.file) == path.Dir(list[0].file) {
+		if m.in == list[0].in {
 			first = append(first, m)
 		} else {
 			rest = append(rest, m)
@@ -82,7 +81,7 @@ func (t *tester) buildWith(m mutation) (*build, error) {
 	if slices.Contains(t.combined, m) {
 		return t.shared, nil
 	}
-	content, err := m.apply(".")
+	content, err := m.apply()
 	if err != nil {
 		return nil, err
 	}

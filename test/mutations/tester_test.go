@@ -31,11 +31,14 @@ func TestOnlyAFailureThatTheMutationCausesCounts(t *testing.T) {
 		{"list[0]", "list[1]", "TestFails", true, unproven, "fails without the mutation"},
 		{"list[0]", "list[1]", "TestMissing", true, unproven, "does not exist"},
 		{"list[0]", "missing", "TestAll", false, unproven, "does not compile"},
-		{"missing", "", "TestAll", false, unproven, "no longer applies"},
 	}
 	var list []mutation
 	for i, c := range cases {
-		list = append(list, mutation{name: fmt.Sprint("case-", i), file: "sample.go", from: c.from, to: c.to, pkg: ".", test: c.test})
+		list = append(list, mutation{name: fmt.Sprint("case-", i), in: ".", from: c.from, to: c.to, pkg: ".", test: c.test})
+	}
+	list, err := locateAll(list)
+	if err != nil {
+		t.Fatal(err)
 	}
 	tester, err := newTester(list)
 	if err != nil {

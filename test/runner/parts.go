@@ -71,10 +71,10 @@ const (
 		"^TestStatus_|^TestTrial_|^TestKeepTrying_|^TestPlan_does_not_repeat_|^TestPlan_does_not_put_|^TestPlan_is_continued_|^TestPlan_learns_"
 )
 
-// make test runs test/failures without these tests. The pattern for subtests comes last, because go test obeys only the
+// make test runs test/failures without these tests. The deeper patterns come last, because go test obeys only the
 // first alternative that matches a name, even in part.
 const failuresOnPostgres = "^TestErase_leaves_nothing_in_any_PostgreSQL_column$|^TestPlan_is_continued_while_its_server_is_frozen$|" +
-	"^TestServer_loses_nothing_and_complains_while_the_database_is_gone$|^TestServer_that_starts_after_an_outage_|./^postgres$"
+	"^TestServer_loses_nothing_and_complains_while_the_database_is_gone$|^TestServer_that_starts_after_an_outage_|./^postgres$|././^postgres$"
 
 var (
 	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}

@@ -3,8 +3,6 @@
 The pages are written for GitHub, so Zensical gets an adapted copy of them.
 """
 
-import html
-import posixpath
 import re
 import shutil
 import subprocess
@@ -17,15 +15,6 @@ SOURCE_URL = "https://github.com/holdfast-mq/holdfast/blob/main/"
 CODE_OR_LINK = re.compile(r"```.*?```|`[^`]*`|\]\((?P<path>[^):#\s]+)(?P<anchor>#[^)\s]*)?\)", re.DOTALL)
 LIST_ITEM = re.compile(r" *(-|\d\d?\.) ")  # a larger number is the end of a wrapped sentence
 NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n"
-REDIRECT = """<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="robots" content="noindex">
-<meta http-equiv="refresh" content="0; url={url}">
-<title>This page has moved</title>
-<p>This page has <a href="{url}">moved</a>.</p>
-</html>
-"""
 VENDOR_FILES = {
     "minisearch.js": "minisearch/dist/es/index.js",
     "minisearch.license.txt": "minisearch/LICENSE.txt",
@@ -80,28 +69,6 @@ def copy_theme(folder: Path) -> None:
         shutil.copy(Path(sys.prefix, "node_modules", source), assets / "vendor" / name)
 
 
-def site_folder(page: str) -> str:
-    """Returns the folder in which the site serves a page, such as run/serve for run/serve.md."""
-    return re.sub(r"(^|/)(README|index)\.md$|\.md$", "", page) or "."
-
-
-def write_redirects(root: Path, public: Path) -> None:
-    """Leads from the old path of each moved page to the new one. GitHub Pages cannot redirect, so the browser does."""
-    for line in (root / "site/redirects.txt").read_text(encoding="utf-8").splitlines():
-        if not line or line.startswith("#"):
-            continue
-        old, target = line.split()
-        new, mark, anchor = target.partition("#")
-        if not (root / "docs" / new).is_file():
-            sys.exit(f"site/redirects.txt: broken link to {new}")
-        folder = public / site_folder(old)
-        if (folder / "index.html").exists():
-            sys.exit(f"site/redirects.txt: the redirect of {old} would replace a page")
-        url = posixpath.relpath(site_folder(new), site_folder(old)) + "/" + mark + anchor
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / "index.html").write_text(REDIRECT.format(url=html.escape(url)), encoding="utf-8")
-
-
 def build(root: Path, folder: Path) -> int:
     """Returns Zensical's exit code."""
     docs = root / "docs"
@@ -126,7 +93,6 @@ def build(root: Path, folder: Path) -> int:
     for name, text in texts.items():  # llms.txt links to these
         (folder / "public" / name).write_text(text, encoding="utf-8")
     (folder / "public/llms.txt").write_text(llms_text(sections, settings), encoding="utf-8")
-    write_redirects(root, folder / "public")
     return 0
 
 

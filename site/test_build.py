@@ -9,12 +9,10 @@ from pathlib import Path
 
 
 class BuildTest(unittest.TestCase):
-    def build(self, text, redirects=""):
+    def build(self, text):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.root / "docs/runbooks").mkdir(parents=True)
         (self.root / "main.go").touch()
-        (self.root / "site").mkdir()
-        (self.root / "site/redirects.txt").write_text(redirects)
         (self.root / "docs/README.md").write_text(
             "# Index\n\n| Start | |\n|---|---|\n| [A](a.md) | a note |\n\n| broker | tested on |\n|---|---|\n| [B](record.md) | a server |\n"
         )
@@ -53,20 +51,6 @@ class BuildTest(unittest.TestCase):
         for name in ["record/", "moved/"]:
             self.assertTrue((public / name / "index.html").is_file())
             self.assertNotIn(name, (public / "a/index.html").read_text(encoding="utf-8"))
-
-    def test_an_old_path_redirects_to_the_new_page(self) -> None:
-        result = self.build("Text.", redirects="# A comment\nold.md  record.md#figures\nalerts.md runbooks/index.md\n")
-        self.assertEqual(result.returncode, 0, result.stderr)
-        for old, url in {"old": "../record/#figures", "alerts": "../runbooks/"}.items():
-            page = (self.root / "out/public" / old / "index.html").read_text(encoding="utf-8")
-            self.assertIn(f'content="0; url={url}"', page)
-
-    def test_a_wrong_redirect_fails_the_build(self) -> None:
-        for line, complaint in {"old.md gone.md": "broken link to gone.md", "a.md record.md": "would replace a page"}.items():
-            with self.subTest(line):
-                result = self.build("Text.", redirects=line)
-                self.assertNotEqual(result.returncode, 0)
-                self.assertIn(complaint, result.stderr)
 
     def test_llms_txt_links_to_the_pages_as_markdown(self) -> None:
         self.build("[a](../main.go) [b](record.md)")

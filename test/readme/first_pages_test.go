@@ -2,6 +2,7 @@ package readme
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -86,7 +87,11 @@ func TestTheConsumerCatchesSIGTERM(t *testing.T) {
 
 func TestTheIndexHasEveryPage(t *testing.T) {
 	index := pageText(t, "docs/README.md")
-	for _, page := range pagesMatching(t, "docs/*/*.md") {
+	pages, err := fs.Glob(os.DirFS(root), "docs/*/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("found no pages: %v", err)
+	}
+	for _, page := range pages {
 		name := strings.TrimPrefix(page, "docs/")
 		if strings.HasPrefix(name, "runbooks/") {
 			continue // they have an index of their own

@@ -36,11 +36,10 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	broken, _ := brokenLinks(t, fstest.MapFS{
 		"docs/fix/a.md": {Data: []byte("# It's `a`\n# It's `a`\n```\n# code\n[x](no.md)\n```\n<a id=\"old\"></a>\n" +
 			"[x](#old) [x](#its-a) [x](a.md#its-a-1) [x](../../a.go) [x](https://example.com) `f[T](x)` [x](#code) [x](b.md)")},
-		"a.go":        {Data: []byte("// See docs/fix/a.md#its-a and docs/c.md.")},
-		"a.service":   {Data: []byte("# See docs/old.md.")},
-		"docs/old.md": {Data: []byte("Moved to [a](fix/a.md).")},
+		"a.go":      {Data: []byte("// See docs/fix/a.md#its-a and docs/c.md.")},
+		"a.service": {Data: []byte("# See docs/old.md.")},
 	})
-	want := []string{"a.go: no docs/c.md", "a.service: docs/old.md has moved", "docs/fix/a.md: no docs/fix/a.md#code", "docs/fix/a.md: no docs/fix/b.md"}
+	want := []string{"a.go: no docs/c.md", "a.service: no docs/old.md", "docs/fix/a.md: no docs/fix/a.md#code", "docs/fix/a.md: no docs/fix/b.md"}
 	if !slices.Equal(broken, want) {
 		t.Errorf("got %q, want %q", broken, want)
 	}
@@ -62,8 +61,6 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 			checked++
 			if !linkResolves(tree, target) {
 				broken = append(broken, name+": no "+target)
-			} else if isPointer(target) && name != packagedConfiguration {
-				broken = append(broken, name+": "+target+" has moved")
 			}
 		}
 		return err

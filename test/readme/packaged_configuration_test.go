@@ -7,6 +7,7 @@ import (
 )
 
 // Every user edits this file. If a release changes even a comment in it, dpkg stops the upgrade to ask which to keep.
+// So docs/serve.md, which it cites, stays as a pointer to the page.
 const packagedConfiguration = "release/system/holdfast.yaml"
 
 func TestThePackagedConfigurationStaysAsReleased(t *testing.T) {

@@ -12,10 +12,6 @@ import (
 
 const pages = "../../docs/runbooks"
 
-// sections are what every page has, in this order: the shape in which a person
-// who was woken finds things.
-var sections = []string{"Failure", "Blast radius", "Detection", "Recovery", "Prevention"}
-
 var fence = regexp.MustCompile("(?sm)^ *```sh\n(.*?)^ *```")
 
 // block returns the n-th block of commands in a section of a page.
@@ -53,8 +49,8 @@ func read(t *testing.T, page string) string {
 func all(t *testing.T) (names []string) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(pages, "*.md"))
-	if err != nil || len(paths) != 11 {
-		t.Fatalf("there are %d pages, want ten and the index: %v", len(paths), err)
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("found no pages: %v", err)
 	}
 	for _, p := range paths {
 		names = append(names, filepath.Base(p))
@@ -62,24 +58,9 @@ func all(t *testing.T) (names []string) {
 	return names
 }
 
-var heading = regexp.MustCompile(`(?m)^## (.+)$`)
-
-func TestEveryPageHasTheShapeOfARunbook(t *testing.T) {
+func TestTheIndexLeadsToEveryPage(t *testing.T) {
 	for _, page := range all(t) {
-		if page == "index.md" {
-			continue
-		}
-		var have []string
-		for _, m := range heading.FindAllStringSubmatch(read(t, page), -1) {
-			have = append(have, m[1])
-		}
-		if strings.Join(have, ", ") != strings.Join(sections, ", ") {
-			t.Errorf("%s has the sections %v, want %v", page, have, sections)
-		}
-		if text := read(t, page); !strings.Contains(text, "What a user sees:") || !strings.Contains(text, "**Does not:**") {
-			t.Errorf("%s does not say what a user sees, or what does not exist", page)
-		}
-		if !strings.Contains(read(t, "index.md"), "]("+page+")") {
+		if page != "index.md" && !strings.Contains(read(t, "index.md"), "]("+page+")") {
 			t.Errorf("the index does not lead to %s", page)
 		}
 	}

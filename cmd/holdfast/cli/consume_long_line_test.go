@@ -19,7 +19,7 @@ func TestConsume_fails_at_a_line_over_the_limit(t *testing.T) {
 	var out, errOut syncBuffer
 	env := newFake(t).env
 	env.Args = []string{"consume", "--stdio"}
-	env.Stdin = io.MultiReader(strings.NewReader(`{"queues":{"orders":{}}}`+"\n"), endlessLine{})
+	env.Stdin = io.MultiReader(strings.NewReader(`{"protocol":2,"queues":{"orders":{}}}`+"\n"), endlessLine{})
 	env.Stdout = &out
 	env.Stderr = &errOut
 	if code := Run(t.Context(), env); code == cmdutil.ExitOK || !strings.Contains(errOut.String(), "a line of more than 256 MiB") {

@@ -53,7 +53,7 @@ func TestConsume_check_asks_serve(t *testing.T) {
 		if (got.code != cmdutil.ExitOK) != c.fails || !strings.Contains(got.errOut, c.says) {
 			t.Errorf("%+v: exit code %d\n%s", c, got.code, got.errOut)
 		}
-		if sent := serve.reports.String(); !strings.Contains(sent, `"check":true`) || !strings.Contains(sent, `"stopped":true`) {
+		if sent := serve.reports.String(); !strings.Contains(sent, `"check":true`) {
 			t.Errorf("%+v: serve would list a replica for %q", c, sent)
 		}
 	}
@@ -67,7 +67,7 @@ func TestConsume_is_not_ready_before_a_required_serve_has_answered(t *testing.T)
 	input, program := io.Pipe()
 	env := newFake(t).env
 	env.Args = []string{"consume", "--stdio", "--listen", address, "--serve", serve.url, "--serve-required"}
-	env.Stdin = io.MultiReader(strings.NewReader(`{"queues":{"orders":{}}}`+"\n"), input)
+	env.Stdin = io.MultiReader(strings.NewReader(`{"protocol":2,"queues":{"orders":{}}}`+"\n"), input)
 	env.Stdout = &out
 	env.Stderr = &errOut
 	ended := make(chan int)
@@ -89,7 +89,7 @@ func TestConsume_is_not_ready_before_a_required_serve_has_answered(t *testing.T)
 	probe("/live", http.StatusOK, "")
 	probe("/health/ready", http.StatusServiceUnavailable, `"reason":"waiting_for_serve"`)
 	probe("/health/live", http.StatusOK, "")
-	if out.String() != "" {
+	if strings.Contains(out.String(), `"attached"`) {
 		t.Errorf("the program was told %s", &out)
 	}
 	serve.status.Store(http.StatusOK)

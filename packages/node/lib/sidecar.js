@@ -98,7 +98,7 @@ class Sidecar {
     this.exited.catch(() => {}); // no unhandled rejection: a program that only publishes gets the error in its answers
     // The first line has the settings.
     this.#send({
-      protocol: 2, // the binary then ignores signals, and stops at the line "stop"
+      protocol: 2, // the binary ignores signals, and stops at the line "stop"
       pid: process.pid,
       queues: Object.fromEntries([...queues].map(([name, queue]) => [name, queue.settings])),
       store: storeSettings(options.store),

@@ -34,7 +34,7 @@ def settings_line(queues: dict[str, dict[str, Any]], store: StoreSettings | None
     """Returns the first line. queues has the settings of each queue, and store those of the database for failed
     messages. wanted turns on optional lines from the binary, such as health_check and parked.
     """
-    # With protocol 2, the binary ignores signals and stops at STOP_LINE.
+    # The binary ignores signals and stops at STOP_LINE.
     line = {"pid": os.getpid(), "protocol": 2, "queues": queues, **wanted}
     if store is not None:
         line["store"] = {name: value for name, value in store.items() if value is not None}

@@ -70,9 +70,11 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		cfg.program.addFields(fields)
 	}
 	err = file.Read(content, fields)
-	// A program that speaks protocol 2 needs no queue, because it may only want to publish.
-	lacksQueue := len(cfg.queues) == 0 && !cfg.program.hasProtocol2()
-	if lacksQueue && !errors.Is(err, settings.ErrSyntax) { // a file that cannot be parsed may well name a queue
+	switch {
+	case errors.Is(err, settings.ErrSyntax): // a text that cannot be parsed may well have a protocol and a queue
+	case f.stdio: // a program needs no queue, because it may only want to publish
+		err = errors.Join(cfg.program.checkProtocol(), err)
+	case len(cfg.queues) == 0:
 		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/consume/http.md", file.Name))
 	}
 	return cfg, errors.Join(mistakes, err)

@@ -82,7 +82,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	if err := errors.Join(logFlagsErr, err); err != nil {
 		return cmdutil.AsUsage(err)
 	}
-	if config.program.hasProtocol2() { // false without a parent program
+	if f.stdio {
 		r.IgnoreSignals() // Ctrl-C reaches both processes, and the program says when to stop
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)

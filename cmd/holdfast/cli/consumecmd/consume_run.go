@@ -126,7 +126,7 @@ func (f *consumeFlags) serveHealth(config *consumeConfig, handler http.Handler, 
 	switch {
 	case len(config.queues) == 0:
 		return func() {}, nil
-	case config.program.hasProtocol2():
+	case f.stdio:
 		// The parent program may be one of a web server's processes, whose sidecars all have the same address.
 		return daemon.StartHealthWhenFree(f.healthAddr, handler, logger)
 	}

@@ -27,7 +27,7 @@ type parentProgram struct {
 
 	// These come from the program's first line.
 	statedPID      string // its process id, which differs from parentPID if a shell or wrapper is in between
-	protocol       string // "1", "2" or empty
+	protocol       string // the version of the exchange that it speaks
 	hasHealthCheck bool   // it can run a health check for the sidecar
 	wantsParked    bool   // it wants a line for each parked message
 }
@@ -37,16 +37,21 @@ func (p *parentProgram) addFields(fields settings.Fields) {
 	fields["pid"] = func(v settings.Value) { p.statedPID = v.NumberText() }
 	fields["health_check"] = func(v settings.Value) { p.hasHealthCheck = v.Bool() }
 	fields["parked"] = func(v settings.Value) { p.wantsParked = v.Bool() }
-	fields["protocol"] = func(v settings.Value) {
-		p.protocol = v.NumberText()
-		if p.protocol != "1" && p.protocol != "2" {
-			v.Fail("must be 1 or 2: is the package newer than this binary?")
-		}
-	}
+	fields["protocol"] = func(v settings.Value) { p.protocol = v.NumberText() }
 }
 
-// hasProtocol2 reports whether there is a program, and it speaks the current protocol. p may be nil.
-func (p *parentProgram) hasProtocol2() bool { return p != nil && p.protocol == "2" }
+// checkProtocol refuses a program that follows other rules than the sidecar. One that does not answer a cancelled call
+// would lose a slot at each timeout, and one that stops the sidecar with a signal would wait for ever.
+func (p *parentProgram) checkProtocol() error {
+	switch p.protocol {
+	case "2":
+		return nil
+	case "", "1":
+		return errors.New(`the program's first line needs "protocol":2. The program must then send a verdict for a cancelled call too, ` +
+			`and stop the sidecar with {"stop":true} instead of a signal: see docs/consume/workers.md`)
+	}
+	return errors.New("the program's protocol must be 2: is the package newer than this binary?")
+}
 
 // lineTooLongError returns an error if the sidecar has stopped reading because the program wrote too long a line. The
 // command must then fail, or its end would look like a normal stop. p may be nil.
@@ -63,7 +68,7 @@ func (p *parentProgram) lineTooLongError() error {
 // reportAway tells the program that the broker is away, so that the program's start should not wait for it. It does so
 // at most once, and not after the start is complete.
 func (p *parentProgram) reportAway(why error) {
-	if p.hasProtocol2() && p.awaitedEvents.Load() > 0 {
+	if p.awaitedEvents.Load() > 0 {
 		p.reportAwayOnce.Do(func() { p.ReportAway(why) })
 	}
 }

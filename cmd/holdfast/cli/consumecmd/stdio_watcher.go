@@ -41,13 +41,11 @@ type programWatcher struct {
 func (w programWatcher) start() (end func()) {
 	cmdutil.CatchSIGPIPE() // never undone, because the reader of our stderr may die with the program
 	ctx, cancel := context.WithCancel(context.Background())
-	if w.hasProtocol2() {
-		w.ReportStarted()
-	}
+	w.ReportStarted()
 	if len(w.consumers.list) == 0 { // a program that only publishes has no queue to wait for
 		w.ReportAttached()
 	}
-	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Replier: w.replier, Stop: w.stop, Health: w.consumers.programHealth}
+	cfg := sidecar.ProgramConfig{Publisher: w.publisher, Replier: w.replier, Stop: w.stop, Health: w.consumers.programHealth}
 	if log, isTerminal := w.logger.Handler().(terminalLog); isTerminal {
 		cfg.ShowsFailure = log.decideWhoPrintsTraces
 	}

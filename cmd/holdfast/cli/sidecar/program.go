@@ -73,10 +73,6 @@ func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte,
 
 // ProgramConfig has what a [Program] needs to answer its lines.
 type ProgramConfig struct {
-	// AnswersEveryCall says that the program speaks protocol 2. It then sends a verdict even for a cancelled call when
-	// that ends, and understands the line that asks for its restart.
-	AnswersEveryCall bool
-
 	Publisher *Publisher
 	Replier   *Replier             // nil unless the broker is RabbitMQ
 	Stop      func()               // called when the program asks for a stop

@@ -16,9 +16,9 @@ import (
 
 const cancelledInCharge = `{"cancelled":"ID","exception":{"frames":[{"file":"app.py","line":7,"function":"charge"}]}}`
 
-// withProgram runs a test on fake time, with a program of protocol 2.
+// withProgram runs a test on fake time, with a program.
 func withProgram(t *testing.T, test func(*testing.T, programFixture)) {
-	synctest.Test(t, func(t *testing.T) { test(t, startProgramFixture(t, ProgramConfig{AnswersEveryCall: true})) })
+	synctest.Test(t, func(t *testing.T) { test(t, newProgramFixture(t)) })
 }
 
 func callWith(t *testing.T, q *ProgramQueue, m holdfast.Message) <-chan error {

@@ -9,7 +9,7 @@ import (
 
 // A worker that exceeds its timeout is killed. A [Program] is working on other messages too, so the sidecar asks it to
 // cancel the one invocation (run of its handler). The program confirms that at once, and the invocation should end soon
-// after. With protocol 2 (AnswersEveryCall), the program then sends a verdict. With protocol 1, it may send none.
+// after. The program then sends a verdict.
 
 // stuckAfter is how long a program may take to confirm a cancellation. After that it counts as stuck, and is ended.
 const stuckAfter = 10 * time.Second
@@ -41,7 +41,7 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	go func() {
 		hangs := p.awaitCancelled(inv, confirmed)
 		close(endedOrHung)
-		if hangs && p.cfg.AnswersEveryCall {
+		if hangs {
 			inv.queue.liveness.watchHungCall(inv.answered)
 		}
 	}()
@@ -79,10 +79,7 @@ func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (ha
 	case <-time.After(p.untilOtherQueuesTimeOut(inv) + stuckAfter):
 		p.End(ErrProgramStuck)
 	}
-	hangsAfter := exitWait // short, because with protocol 1 no verdict may come
-	if p.cfg.AnswersEveryCall {
-		hangsAfter = min(max(inv.queue.cfg.Timeout, minHangsAfter), maxHangsAfter)
-	}
+	hangsAfter := min(max(inv.queue.cfg.Timeout, minHangsAfter), maxHangsAfter)
 	select {
 	case <-inv.answered:
 	case <-p.ended:
@@ -118,11 +115,6 @@ func (p *Program) abandon(inv *invocation) {
 	for _, id := range inv.ids {
 		if c, isPending := p.pending[id]; isPending {
 			c.giveResult(&workerResponse{}) // without a verdict, the cancellation decides the result
-		}
-		if !p.cfg.AnswersEveryCall {
-			// The verdict may never come. Without this, the invocation would keep its share of the concurrency for
-			// ever.
-			p.finishLocked(id, nil)
 		}
 	}
 }

@@ -49,8 +49,7 @@ func (p *Program) CheckHealth(ctx context.Context) error {
 	}
 	hangs := p.checkLimiter.hasCheckOpenFor(p.checkHistory.hangLimit())
 	newReason := p.checkHistory.add(err, foundDeadConnection, hangs)
-	// Only a program with protocol 2 (AnswersEveryCall) understands the report.
-	if newReason != "" && p.cfg.AnswersEveryCall {
+	if newReason != "" {
 		p.reportBroken(newReason)
 	}
 	return err
@@ -115,8 +114,7 @@ func (h *checkHistory) state() (restartReason string, deadConnection bool) {
 	return h.restartReason, h.deadConnection
 }
 
-// runHealthCheck asks the program to run its check once, and waits for the answer. With protocol 1, it gives up after
-// healthTimeout.
+// runHealthCheck asks the program to run its check once, and waits for the answer.
 func (p *Program) runHealthCheck(ctx context.Context) error {
 	id := rand.Text()
 	answer := make(chan *programInput, 1)
@@ -125,18 +123,12 @@ func (p *Program) runHealthCheck(ctx context.Context) error {
 	p.mu.Unlock()
 	defer p.endCheck(id, nil) // forgets the check if no answer has come
 	p.send(map[string]string{"check": id})
-	var givenUp <-chan time.Time
-	if !p.cfg.AnswersEveryCall {
-		givenUp = time.After(healthTimeout)
-	}
 	select {
 	case resp := <-answer:
 		if resp.Error != "" {
 			return withOutput(errors.New("the health check has failed"), textfmt.WithoutCredentials(resp.Error))
 		}
 		return resp.parseErr // an answer that is partly unreadable is no pass
-	case <-givenUp:
-		return errCheckUnanswered
 	case <-p.ended:
 		return ErrProgramEnded
 	case <-ctx.Done():

@@ -90,7 +90,7 @@ func (s *pooledService) supervise() (stop func()) {
 func (s *pooledService) runProcess(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	f := startProgramFixture(s.t, ProgramConfig{AnswersEveryCall: true})
+	f := newProgramFixture(s.t)
 	defer f.End(ErrProgramEnded)
 	go s.answerLines(f, stop)
 	q := f.Queue(ProgramQueueConfig{Concurrency: poolSize, Timeout: 30 * time.Second, HealthCheck: f.CheckHealth, Stopping: ctx.Done()})

@@ -84,20 +84,15 @@ func (p *Program) sendCalls(q *ProgramQueue, calls []*call, timeout time.Duratio
 	return inv
 }
 
+// deliver ends the pending call that resp answers, if there is one. The last call of an invocation frees its slot.
 func (p *Program) deliver(resp *workerResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.finishLocked(resp.ID, resp)
-}
-
-// finishLocked ends the pending call with this id, if there is one. The last call of an invocation frees its slot. resp
-// may be nil if the invocation was abandoned.
-func (p *Program) finishLocked(id string, resp *workerResponse) {
-	c, isPending := p.pending[id]
+	c, isPending := p.pending[resp.ID]
 	if !isPending {
 		return
 	}
-	delete(p.pending, id)
+	delete(p.pending, resp.ID)
 	c.invocation.unanswered--
 	if c.invocation.unanswered == 0 {
 		<-c.invocation.queue.slots
@@ -111,8 +106,7 @@ func (p *Program) finishLocked(id string, resp *workerResponse) {
 // giveResult passes resp to the handler that waits for c. After a cancellation, the verdict done still counts, and any
 // other is replaced by the reason for the cancellation.
 func (c pendingCall) giveResult(resp *workerResponse) {
-	// Only a program that answers every call shows whether an abandoned invocation still runs.
-	stillRuns := c.invocation.abandoned && c.invocation.queue.program.cfg.AnswersEveryCall
+	stillRuns := c.invocation.abandoned
 	wasCancelled := c.invocation.cancelled != nil
 	switch {
 	case !wasCancelled, resp.Verdict == string(done):

@@ -108,9 +108,6 @@ func (l *programLiveness) findDeadPart(c *call) (why string, wasReported bool) {
 
 // record takes note of the verdict for c, and tells the program if its failures have lasted too long.
 func (l *programLiveness) record(c *call, resp *workerResponse) {
-	if !l.program.cfg.AnswersEveryCall { // protocol 1 has no line to ask for a restart
-		return
-	}
 	l.mu.Lock()
 	overdue := l.evidence.add(c, resp, time.Now())
 	newlyOverdue := overdue && !l.hasFailedTooLong

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+)
+
+func TestConsume_refuses_a_program_of_another_protocol(t *testing.T) {
+	for firstLine, says := range map[string]string{
+		`{"queues":{"orders":{}}}`:              `needs "protocol":2`,
+		`{"protocol":1,"queues":{"orders":{}}}`: `needs "protocol":2`,
+		`{}`:                                    `needs "protocol":2`,
+		`{"protocol":3,"queues":{"orders":{}}}`: "is the package newer",
+	} {
+		f := newFake(t)
+		f.env.Stdin = strings.NewReader(firstLine + "\n")
+		r := f.run("consume", "--stdio")
+		if r.code != cmdutil.ExitUsage || !strings.Contains(r.errOut, says) || r.out != "" {
+			t.Errorf("%s: exit code %d\n%s%s", firstLine, r.code, r.out, r.errOut)
+		}
+	}
+}
+
+func TestConsume_masks_a_first_line_without_a_protocol(t *testing.T) {
+	f := newFake(t)
+	f.env.Stdin = strings.NewReader(`{"mask":"1","text":"dial amqp://app:hunter2@broker/"}` + "\n")
+	r := f.run("consume", "--stdio")
+	if r.code != cmdutil.ExitOK || !strings.Contains(r.out, `"masked":"1"`) || strings.Contains(r.out, "hunter2") {
+		t.Errorf("exit code %d\n%s%s", r.code, r.out, r.errOut)
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/connection/apirevision"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 	"github.com/holdfast-mq/holdfast/store"
@@ -175,14 +176,14 @@ func Handler(config Config) (http.Handler, error) {
 			return nil, fmt.Errorf("console: the public URL: %w", err)
 		}
 	}
-	return withSecurityHeaders(origins.Handler(mux)), nil
+	return withCommonHeaders(origins.Handler(mux)), nil
 }
 
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
-// withSecurityHeaders sets the headers that every response has. It also makes the request's path begin with a slash.
-func withSecurityHeaders(next http.Handler) http.Handler {
+// withCommonHeaders sets the headers that every response has. It also makes the request's path begin with a slash.
+func withCommonHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
@@ -190,6 +191,7 @@ func withSecurityHeaders(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
+		apirevision.Set(h)
 		r = r.Clone(r.Context())
 		if !strings.HasPrefix(r.URL.Path, "/") { // the prefix was stripped with its slash
 			r.URL.Path = "/" + r.URL.Path

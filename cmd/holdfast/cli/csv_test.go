@@ -68,7 +68,7 @@ func TestCSV_has_all_rows_and_is_the_same_everywhere(t *testing.T) {
 	}
 	o.wantUnsaid(o.runLine("groups -o csv --limit 2", cmdutil.ExitOK), "INCOMPLETE")
 	o.runLine("plan show 1 -o csv --limit 1001", cmdutil.ExitOK, "wrote 1,001 rows", "INCOMPLETE: the list has more rows")
-	o.behindProxy("from=", func(string) string { return "{" })
+	o.behindProxy("from=", func(http.Header, string) string { return "{" })
 	if r := o.runLine("plan show 1 -o csv", cmdutil.ExitUnreachable); r.out != "" {
 		t.Errorf("a list that failed on its second page left %d bytes", len(r.out))
 	}

@@ -15,7 +15,7 @@ func TestHealth_asks_a_running_process(t *testing.T) {
 	t.Parallel()
 	var down atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if down.Load() || r.URL.Path != "/health" {
+		if down.Load() || r.URL.Path != "/health/ready" {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = io.WriteString(w, "the broker is down")
 		}

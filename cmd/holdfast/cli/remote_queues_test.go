@@ -2,7 +2,7 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/connection/apirevision"
 )
 
 // serveTwoBrokers drains orders.parked of the fixture's broker, and of another, whose one message gets the next number.
@@ -101,7 +102,7 @@ func TestRemote_a_scan_neither_shows_nor_selects_by_hidden_values(t *testing.T) 
 }
 
 // behindProxy lets change rewrite the console's answers to requests whose URL contains part.
-func (o *storeFixture) behindProxy(part string, change func(string) string) {
+func (o *storeFixture) behindProxy(part string, change func(header http.Header, body string) string) {
 	target, err := url.Parse(o.console.url)
 	o.must(err)
 	forward := httputil.NewSingleHostReverseProxy(target)
@@ -110,9 +111,10 @@ func (o *storeFixture) behindProxy(part string, change func(string) string) {
 		forward.ServeHTTP(answer, r.WithContext(context.WithoutCancel(r.Context())))
 		body := answer.Body.String()
 		if strings.Contains(r.URL.String(), part) {
-			body = change(body)
+			body = change(answer.Header(), body)
 		}
-		w.Header().Set("Content-Type", answer.Header().Get("Content-Type"))
+		answer.Header().Del("Content-Length")
+		maps.Copy(w.Header(), answer.Header())
 		w.WriteHeader(answer.Code)
 		_, _ = w.Write([]byte(body))
 	}))
@@ -123,15 +125,20 @@ func (o *storeFixture) behindProxy(part string, change func(string) string) {
 func TestRemote_a_cut_scan_or_an_older_console_changes_nothing(t *testing.T) {
 	o := newConsoleFixture(t)
 	o.storeUsualFailures()
-	o.behindProxy("/drained", func(body string) string { return strings.SplitAfter(body, "\n")[0] })
+	o.behindProxy("/drained", func(_ http.Header, body string) string { return strings.SplitAfter(body, "\n")[0] })
 	o.runLine("discard orders --yes --why x", cmdutil.ExitIncomplete, "broke off")
-	o.behindProxy("/status", func(body string) string {
-		var status map[string]json.RawMessage
-		_ = json.Unmarshal([]byte(body), &status)
-		delete(status, "place_details")
-		older, _ := json.Marshal(status)
-		return string(older)
-	})
-	o.runLine("discard orders --yes --why x", cmdutil.ExitIncomplete, "older Holdfast")
+	withoutRevision := func(header http.Header, body string) string {
+		header.Del(apirevision.Header)
+		return body
+	}
+	o.behindProxy("/", withoutRevision)
+	for _, line := range []string{"discard orders --yes --why x", "groups", "messages", "queue", "queue show orders", "store status"} {
+		if r := o.run(strings.Fields(line)...); r.code == cmdutil.ExitOK || r.out != "" || !strings.Contains(r.errOut, "older Holdfast") {
+			t.Errorf("%s: exit code %d\n%s%s", line, r.code, r.out, r.errOut)
+		}
+	}
+	o.behindProxy("/plans", withoutRevision) // one of several serves is older
+	o.runLine("discard 1 --yes --why x", cmdutil.ExitUsage, "older Holdfast", "may have carried out")
+	o.vars["HOLDFAST_STORE"] = o.console.url
 	o.runLine("messages", cmdutil.ExitOK, "4 of 4")
 }

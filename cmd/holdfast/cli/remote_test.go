@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/connection/apirevision"
 )
 
 func (o *storeFixture) wantUnsaid(r result, texts ...string) {
@@ -177,6 +178,12 @@ func TestRemote_another_answer_is_never_an_empty_store(t *testing.T) {
 			fmt.Fprint(w, text)
 		}
 	}
+	asConsole := func(status int, text string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			apirevision.Set(w.Header())
+			asJSON(status, text)(w, r)
+		}
+	}
 	for _, c := range []struct {
 		answer http.Handler
 		code   int
@@ -185,10 +192,10 @@ func TestRemote_another_answer_is_never_an_empty_store(t *testing.T) {
 		{http.RedirectHandler(elsewhere.URL, http.StatusFound), cmdutil.ExitUnreachable, "without a redirect"},
 		{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<html>", r.Header) }), cmdutil.ExitUnreachable, "not as a Holdfast console"},
 		{asJSON(http.StatusOK, `{}`), cmdutil.ExitUsage, "not a Holdfast console"},
-		{asJSON(http.StatusOK, `{"at":`), cmdutil.ExitUnreachable, "does not answer"},
+		{asConsole(http.StatusOK, `{"at":`), cmdutil.ExitUnreachable, "does not answer"},
 		{asJSON(http.StatusBadGateway, ``), cmdutil.ExitUnreachable, "status 502"},
 		{asJSON(http.StatusNotFound, `{"status":404,"error":"there is no such page"}`), cmdutil.ExitUsage, "older Holdfast"},
-		{asJSON(http.StatusServiceUnavailable, `{"status":503,"error":"the database does not work now"}`), cmdutil.ExitUnreachable, "does not work now"},
+		{asConsole(http.StatusServiceUnavailable, `{"status":503,"error":"the database does not work now"}`), cmdutil.ExitUnreachable, "does not work now"},
 	} {
 		server := httptest.NewServer(c.answer)
 		o.vars["HOLDFAST_STORE"] = server.URL

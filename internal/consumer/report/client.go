@@ -74,9 +74,8 @@ func (c *Client) Post(ctx context.Context, r Report) (Answer, error) {
 func (c *Client) Check(ctx context.Context, queue, brokerID string) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
-	// Version 0.0.5 of serve ignores CheckOnly, but it neither lists nor counts a consumer that has stopped.
-	stopped := Consumer{Instance: rand.Text(), Condition: "well", Detached: true, Stopped: true}
-	return c.Post(ctx, Report{Queue: queue, BrokerID: brokerID, CheckOnly: true, Consumer: stopped})
+	unattached := Consumer{Instance: rand.Text(), Condition: "well", Detached: true}
+	return c.Post(ctx, Report{Queue: queue, BrokerID: brokerID, CheckOnly: true, Consumer: unattached})
 }
 
 // readAnswer decodes serve's answer. It insists on IntervalSeconds, which serve always sets. Otherwise an empty 200

@@ -50,11 +50,7 @@ type Report struct {
 // ReplayFlags returns the flags with which a replay selects the failing messages that this move has parked. It leaves
 // out those of earlier moves: their cause may not be fixed, and they would block the queue again.
 func (r Report) ReplayFlags() string {
-	flags := "--group " + CulpritGroup()
-	if r.ParkedAt.IsZero() { // the report comes from a console of an older release
-		return flags
-	}
-	return flags + " --filter since:" + r.ParkedAt.UTC().Format(time.RFC3339)
+	return "--group " + CulpritGroup() + " --filter since:" + r.ParkedAt.UTC().Format(time.RFC3339)
 }
 
 // Suspect is a message that may block the consumer.

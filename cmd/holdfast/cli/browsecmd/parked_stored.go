@@ -77,7 +77,7 @@ func (l storeListing) printSource(ctx context.Context, source string) error {
 // countsText counts the failed messages. If serve watches the queue on just one broker, it adds serve's counts of those
 // that are retrying and waiting.
 func (l storeListing) countsText(ctx context.Context, source string, failed queues.FailedCount) string {
-	watched, _ := l.store.Sources.List(ctx) // Ignore an error: an older console has no such counts.
+	watched, _ := l.store.Sources.List(ctx) // After an error, the text counts only the store, and says so.
 	watched = slices.DeleteFunc(watched, func(s queuestate.Status) bool { return s.Queue != source })
 	if len(watched) != 1 {
 		return failed.FailedMessages() + " in the store"

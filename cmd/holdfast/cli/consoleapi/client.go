@@ -104,10 +104,15 @@ func (c *Client) send(ctx context.Context, method, route string, params url.Valu
 		return nil, err
 	}
 	if response.StatusCode == http.StatusOK && strings.HasPrefix(response.Header.Get("Content-Type"), wantType) {
-		return response.Body, nil
+		err = c.checkRevision(method, response)
+	} else {
+		err = c.responseError(ctx, method, response)
 	}
-	defer func() { _ = response.Body.Close() }() // it was only read
-	return nil, c.responseError(ctx, method, response)
+	if err != nil {
+		_ = response.Body.Close() // it was only read
+		return nil, err
+	}
+	return response.Body, nil
 }
 
 // newRequest puts params into the query of a GET, or into the body of a POST. That body is a form, because JSON cannot

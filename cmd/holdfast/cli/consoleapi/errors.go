@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/connection/apirevision"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -51,6 +52,11 @@ func (c *Client) responseError(ctx context.Context, method string, response *htt
 	case !isFromConsole || refused.Text == "":
 		return cmdutil.WithExitCode(fmt.Sprintf("%s answers with status %d, but not as a Holdfast console does. Check the address. "+
 			"A proxy in front of it must pass on requests to /api/v1/ without a redirect", c.URL, code), cmdutil.ExitUnreachable)
+	}
+	if err := c.checkRevision(method, response); err != nil {
+		return err
+	}
+	switch {
 	case code == http.StatusUnauthorized && c.Token == "":
 		refused.Text = "you are not logged in: run holdfast login " + c.URL
 	case code == http.StatusUnauthorized:
@@ -58,6 +64,8 @@ func (c *Client) responseError(ctx context.Context, method string, response *htt
 	}
 	return refused
 }
+
+var errMayBeDone = errors.New("the console may have carried out the request: see holdfast audit")
 
 // noAnswerError returns the error for a request that got no usable answer. If the request may have changed something,
 // the error says so.
@@ -72,10 +80,19 @@ func (c *Client) noAnswerError(ctx context.Context, method string, cause error) 
 	if method == http.MethodGet || neverSent {
 		return err
 	}
-	return errors.Join(err, errors.New("the console may have carried out the request: see holdfast audit"))
+	return errors.Join(err, errMayBeDone)
 }
 
-// TooOld returns the error for a console that lacks a route which the command needs.
-func TooOld(consoleURL string) error {
-	return cmdutil.Usagef("the console at %s runs an older Holdfast, which commands cannot use: upgrade it", consoleURL)
+// checkRevision refuses the answer of a console that is older than this command, so that no caller has to ask whether
+// a field is zero or missing. It looks at every answer, because during an upgrade one address may lead to both releases.
+func (c *Client) checkRevision(method string, response *http.Response) error {
+	if apirevision.IsRecent(response.Header) {
+		return nil
+	}
+	err := cmdutil.Usagef("%s is not a Holdfast console, or runs an older Holdfast than this command: upgrade serve first. "+
+		"A proxy in front of it must pass on the header %s", c.URL, apirevision.Header)
+	if method == http.MethodGet {
+		return err
+	}
+	return errors.Join(err, errMayBeDone)
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
-	"github.com/holdfast-mq/holdfast/failures"
 )
 
 // NewLogout returns the command holdfast logout.
@@ -90,9 +89,6 @@ type personalToken struct {
 func currentToken(ctx context.Context, c *consoleapi.Client) (personalToken, error) {
 	var answer struct{ Tokens []personalToken }
 	err := c.Get(ctx, "tokens", nil, &answer)
-	if errors.Is(err, failures.ErrNotFound) {
-		err = consoleapi.TooOld(c.URL)
-	}
 	for _, t := range answer.Tokens {
 		if t.Current {
 			return t, err

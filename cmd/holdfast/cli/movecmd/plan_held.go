@@ -106,7 +106,7 @@ func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesessi
 	if err != nil || selected.Filter.Has("number") { // A held message has no number.
 		return
 	}
-	// An older console may lack these lists. The user then only misses a note.
+	// An error does not stop the plan, because these lists only serve a note.
 	statuses, _ := store.Sources.List(ctx)
 	names, _ := storebackend.QueueNames(ctx, store.Sources)
 	for _, status := range statuses {

@@ -73,7 +73,7 @@ func printDryRun(ctx context.Context, session *storesession.Session, request fai
 		return err
 	}
 	out := render.Details{W: session.Stdout}
-	if len(result.Groups) == 0 || needsExamples(request.Filter) { // an older console names no groups
+	if len(result.Groups) == 0 || needsExamples(request.Filter) {
 		printSelection(&out, line.Selects, result.Sample, line.Compared)
 	}
 	printFirstBody(session, &out, result.FirstBody)

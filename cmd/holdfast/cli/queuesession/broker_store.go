@@ -146,12 +146,8 @@ func (b *Broker) notInStoreError(takenText string) error {
 	if b.Store == nil {
 		return fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", takenText, b.StoreErr)
 	}
-	snapshot := &b.Store.Snapshot
-	if !snapshot.Whole { // The user sees only their team's messages, so a count of zero would be wrong.
+	if !b.Store.Snapshot.Whole { // The user sees only their team's messages, so a count of zero would be wrong.
 		return cmdutil.Incomplete(takenText + ", and your role may not show all of them. To see yours: " + b.Store.Command("groups", "") + noStoreHint)
-	}
-	if b.Store.Remote() && len(snapshot.PlaceDetails) < len(snapshot.Places) {
-		return cmdutil.Incomplete(takenText + ", and its console runs an older Holdfast. Give a filter instead: " + b.Store.Command("groups", "") + noStoreHint)
 	}
 	return cmdutil.Incomplete(takenText + ", but this store does not know that queue: " + storesession.ConfigureStoreHint + noStoreHint)
 }

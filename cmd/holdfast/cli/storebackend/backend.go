@@ -119,7 +119,7 @@ type Snapshot struct {
 	Newest int64 `json:"newest"`
 
 	// PlaceDetails has an entry for each of Places, the failure queues from which the store takes messages. It is empty
-	// with a database, and with an older console.
+	// with a database.
 	PlaceDetails []struct {
 		BrokerID string `json:"broker_id"`
 		// Own is true if the user's role covers the queue after which this one is named: orders for orders.parked.

@@ -64,7 +64,7 @@ func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, visit func(
 	// The route "drained" streams the messages that the store has taken from a queue, and then a line with End set.
 	stream, err := r.api.Stream(ctx, "drained", params("broker", p.Broker, "queue", p.Queue))
 	if err != nil {
-		return r.explainMissingRoute(err)
+		return explainNotFound(err)
 	}
 	defer func() { _ = stream.Close() }() // it was only read
 	for lines := json.NewDecoder(stream); ; {
@@ -108,7 +108,7 @@ func (r remotePayloads) Original(ctx context.Context, number int64, why string) 
 		return nil, cmdutil.Usagef("message %d has hidden values. To reveal them, give --why with your reason for the audit log", number)
 	}
 	if err != nil {
-		return nil, r.explainMissingRoute(err)
+		return nil, explainNotFound(err)
 	}
 	return readTransfer(t)
 }
@@ -119,14 +119,13 @@ func (r remotePayloads) EditedBody(ctx context.Context, p *failures.Plan) ([]byt
 		Masked bool
 	}
 	err := r.api.Get(ctx, fmt.Sprint("plans/", p.ID, "/body"), nil, &edit)
-	return edit.Body, edit.Masked, r.explainMissingRoute(err)
+	return edit.Body, edit.Masked, explainNotFound(err)
 }
 
-// explainMissingRoute adds two possible causes to "not found". A console gives that answer both to a user who lacks the
-// role, and for a route that its release does not have.
-func (r remotePayloads) explainMissingRoute(err error) error {
+// explainNotFound adds a possible cause to "not found", which a console also answers to a user who lacks the role.
+func explainNotFound(err error) error {
 	if errors.Is(err, failures.ErrNotFound) {
-		return fmt.Errorf("%w: you may lack the role operator for its queue, or the console at %s may run an older Holdfast", err, r.api.URL)
+		return fmt.Errorf("%w: you may lack the role operator for its queue", err)
 	}
 	return err
 }

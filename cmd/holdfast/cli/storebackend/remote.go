@@ -2,13 +2,11 @@ package storebackend
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"reflect"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/failures"
 )
@@ -62,12 +60,6 @@ func (r remoteRecords) Status(ctx context.Context) (s Snapshot, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	err = r.api.Get(ctx, "status", nil, &s)
-	switch {
-	case errors.Is(err, failures.ErrNotFound): // the console lacks this route
-		err = consoleapi.TooOld(r.api.URL)
-	case err == nil && s.At.IsZero(): // a console's status has the time of the store
-		err = cmdutil.Usagef("%s is not a Holdfast console", r.api.URL)
-	}
 	for i := range min(len(s.Places), len(s.PlaceDetails)) { // the JSON of a Place has no BrokerID
 		s.Places[i].BrokerID = s.PlaceDetails[i].BrokerID
 	}

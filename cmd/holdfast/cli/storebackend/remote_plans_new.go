@@ -39,9 +39,6 @@ func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.A
 func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (result failures.DryRun, err error) {
 	const noReason, route, editAction = "", "plans/dry-run", "dry-run"
 	err = ps.postRequest(ctx, r, noReason, route, editAction, &result)
-	if errors.Is(err, failures.ErrNotFound) {
-		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
-	}
 	return result, err
 }
 
@@ -64,27 +61,13 @@ func (ps remotePlans) postRequest(ctx context.Context, r failures.Request, why, 
 		for _, line := range r.Changes {
 			form.Add("change", line)
 		}
-		if err := ps.addHeldOptions(ctx, form, r); err != nil {
-			return err
+		if r.Kind == failures.Replay { // params would leave out false, and include_held is true by default
+			form.Set("include_held", strconv.FormatBool(r.IncludeHeld))
+			form.Set("accept_wrappers", strconv.FormatBool(r.AcceptWrappers))
 		}
 		defer stopSearchIfCancelled(ctx, ps.api, r.Filter)
 	}
 	return ps.api.Post(ctx, route, form, result)
-}
-
-// addHeldOptions adds two options of a replay: whether it also takes the messages in hold queues, and dead letters that
-// look like a wrapper around the real message. An older console would refuse these parameters, so they are sent only if
-// the status says that a server can replay held messages.
-func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r failures.Request) error {
-	if r.Kind != failures.Replay {
-		return nil
-	}
-	s, err := remoteRecords(ps).Status(ctx)
-	if s.ReplaysHeld {
-		form.Set("include_held", strconv.FormatBool(r.IncludeHeld))
-		form.Set("accept_wrappers", strconv.FormatBool(r.AcceptWrappers))
-	}
-	return err
 }
 
 // addEdit adds the edit of one message to form, and returns the route of that message. It sends only what differs from

@@ -79,16 +79,15 @@ type remoteSources struct{ api *consoleapi.Client }
 func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err error) {
 	var page struct {
 		Queues []struct {
-			Status  *queuestate.Status
-			Failed  *int64 // all failed messages; nil from an older serve
-			Waiting int64  // the failed messages in the store
+			Status *queuestate.Status
+			Failed int64
 		}
 	}
 	err = s.api.Get(ctx, "queues", nil, &page)
 	for _, q := range page.Queues {
 		if q.Status != nil {
-			status := withUnknownWaitsIfOld(*q.Status)
-			all = append(all, withFailedCount(status, q.Failed, q.Waiting))
+			q.Status.Failed = q.Failed
+			all = append(all, *q.Status)
 		}
 	}
 	return all, err
@@ -97,11 +96,11 @@ func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err e
 func (s remoteSources) Get(ctx context.Context, in incident.Source) (detail queuestate.Detail, err error) {
 	var page struct {
 		queuestate.Detail
-		AllFailed *int64 `json:"all_failed"` // nil from an older serve; Detail.Failed counts only stored messages
+		AllFailed int64 `json:"all_failed"` // Detail.Failed counts only stored messages
 	}
 	err = s.api.Get(ctx, "queue", params("broker", in.Broker, "queue", in.Queue), &page)
 	detail = page.Detail
-	detail.Status = withFailedCount(withUnknownWaitsIfOld(detail.Status), page.AllFailed, detail.Failed)
+	detail.Failed = page.AllFailed
 	return detail, err
 }
 
@@ -117,36 +116,13 @@ func (s remoteSources) Report(ctx context.Context, in incident.Source) (findings
 	if page.Doctor != nil {
 		return *page.Doctor, nil
 	}
-	// A user who sees only some teams gets no report, and an older serve sends none. Make one from the queue's
-	// incidents, and from the evidence for its state.
+	// A user who sees only some teams gets no report. Make one from the queue's incidents, and from the evidence for
+	// its state.
 	stateEvidence := incident.Incident{Sources: []incident.Source{in}, Evidence: page.Evidence}
 	return findings.QueueReport{
 		Findings:   findings.FromIncidents(append(page.Incidents, stateEvidence), in),
 		NotChecked: []string{findings.HiddenFromTeams},
 	}, nil
-}
-
-// withFailedCount sets the number of failed messages in s. allFailed is nil if an older serve has sent only the number
-// in its store, which then counts as a lower bound.
-func withFailedCount(s queuestate.Status, allFailed *int64, stored int64) queuestate.Status {
-	if allFailed != nil {
-		s.Failed = *allFailed
-		return s
-	}
-	s.FailedCount = contents.Failed(contents.Place{Failed: stored, IsIncomplete: true})
-	return s
-}
-
-// withUnknownWaitsIfOld handles a status from an older serve, which lacks MaxWaitOrigin and the fields that are set
-// here. Their zero values would claim that no message waits or arrives, and that nobody watches the queue.
-func withUnknownWaitsIfOld(s queuestate.Status) queuestate.Status {
-	if s.MaxWaitOrigin == "" {
-		s.WaitSeconds = incident.Unknown
-		s.MaxWaitSeconds = incident.Unknown
-		s.ArrivedPerMinute = incident.Unknown
-		s.Watched = true
-	}
-	return s
 }
 
 func (s remoteSources) Steer(ctx context.Context, in incident.Source, c queuestate.Change) ([]string, error) {

@@ -39,13 +39,13 @@ func (gs localGroups) Unstored(ctx context.Context, f failures.Filter) (unstored
 	return unstored.Of(f, queueStates, queueSpellings, &unstored.Read{HeldCount: held}), nil
 }
 
-// Unstored turns an error into a note that the held messages were not counted, because an older console refuses this
-// request.
+// Unstored turns an error into a note that the held messages were not counted, because reading them can take longer
+// than a proxy waits, and the list of stored messages is still of use.
 func (gs remoteGroups) Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error) {
 	var page struct{ Unstored unstored.Messages }
 	err := gs.api.Get(ctx, "failures", params("q", f, "size", 1, "unstored", true), &page)
 	if err != nil {
-		const note = "the console did not count the held messages, perhaps because it runs an older Holdfast: holdfast queue has their number"
+		const note = "the console did not count the held messages: holdfast queue has their number"
 		return unstored.Messages{Ungrouped: queues.CountFailed(queues.Uncounted), Notes: []string{note}}, ctx.Err()
 	}
 	return page.Unstored, nil

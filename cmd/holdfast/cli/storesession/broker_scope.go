@@ -62,8 +62,6 @@ func (b *BrokerScope) Coverage(p failures.Place) Coverage {
 	switch {
 	case !b.remote:
 		return CoversAll
-	case len(snapshot.PlaceDetails) != len(snapshot.Places): // an older console does not say
-		return CoversNothing
 	case snapshot.Whole: // the role covers all queues
 		return CoversAll
 	case b.Match(p) != queues.SameBroker: // the store may have a better match with that name, which the role hides

@@ -34,7 +34,7 @@ func (s *Session) SearchReturning(ctx context.Context, f failures.Filter) *retur
 		return returning.Unsearched(err.Error())
 	}
 	if list.Returning == nil {
-		return returning.Unsearched("the console runs an older Holdfast")
+		return returning.Unsearched("the console did not search them")
 	}
 	return list.Returning
 }

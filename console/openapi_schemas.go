@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/message/typed"
-	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
 // schemaRegistry collects the schemas of the structs in the results, by name. It becomes components.schemas.
@@ -41,7 +40,7 @@ func (s schemaRegistry) schemaFor(t reflect.Type) jsonObject {
 
 // schemaRef registers the schema of a struct, and returns a reference to it.
 func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
-	name := cmp.Or(schemaNames[t], t.String())
+	name := t.String()
 	if s[name] == nil {
 		fields := jsonObject{}
 		schema := jsonObject{"type": "object", "properties": fields}
@@ -72,45 +71,4 @@ func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) (required [
 		}
 	}
 	return required
-}
-
-// schemaNames fixes the names under which private types were first published. Generated clients use those names, so
-// they must stay when a Go type is renamed or moved. Any other type appears under its Go name.
-var schemaNames = map[reflect.Type]string{
-	reflect.TypeFor[routePermission]():  "console.action",
-	reflect.TypeFor[advice.Advice]():    "console.advice",
-	reflect.TypeFor[setAsideGroup]():    "console.asideGroup",
-	reflect.TypeFor[auditPage]():        "console.auditPage",
-	reflect.TypeFor[actionResult]():     "console.done",
-	reflect.TypeFor[advisedGroup]():     "console.failure",
-	reflect.TypeFor[groupList]():        "console.failureList",
-	reflect.TypeFor[groupPage]():        "console.failurePage",
-	reflect.TypeFor[findingsPage]():     "console.findingsPage",
-	reflect.TypeFor[header]():           "console.header",
-	reflect.TypeFor[holdStatus]():       "console.hold",
-	reflect.TypeFor[mapLink]():          "console.mapLink",
-	reflect.TypeFor[mapNode]():          "console.mapNode",
-	reflect.TypeFor[messageList]():      "console.messageList",
-	reflect.TypeFor[messagePage]():      "console.messagePage",
-	reflect.TypeFor[sessionInfo]():      "console.openSession",
-	reflect.TypeFor[outage]():           "console.outage",
-	reflect.TypeFor[outagesPage]():      "console.outagesPage",
-	reflect.TypeFor[outboxGroup]():      "console.outboxGroup",
-	reflect.TypeFor[outboxPage]():       "console.outboxPage",
-	reflect.TypeFor[outboxRow]():        "console.outboxRow",
-	reflect.TypeFor[planOutcome]():      "console.outcome",
-	reflect.TypeFor[overviewPage]():     "console.overviewPage",
-	reflect.TypeFor[payload]():          "console.payload",
-	reflect.TypeFor[permissionsPage]():  "console.permissionsPage",
-	reflect.TypeFor[principal]():        "console.person",
-	reflect.TypeFor[planList]():         "console.planList",
-	reflect.TypeFor[planPage]():         "console.planPage",
-	reflect.TypeFor[errorResponse]():    "console.problem",
-	reflect.TypeFor[queueStatus]():      "console.queue",
-	reflect.TypeFor[queueMap]():         "console.queueMap",
-	reflect.TypeFor[queuesPage]():       "console.queuesPage",
-	reflect.TypeFor[statusPage]():       "console.status",
-	reflect.TypeFor[tokenInfo]():        "console.token",
-	reflect.TypeFor[tokenList]():        "console.tokenList",
-	reflect.TypeFor[filterSuggestion](): "console.wider",
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Clients are generated from the document, so renaming or moving a Go type must not change it.
+// Clients are generated from the document, so each change to it must be seen.
 func TestTheOpenAPIDocumentIsUnchanged(t *testing.T) {
 	t.Parallel()
 	const golden = "testdata/openapi.json"
@@ -28,7 +28,7 @@ func TestTheOpenAPIDocumentIsUnchanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got.String() != strings.ReplaceAll(string(want), "\r\n", "\n") {
-		t.Errorf("the document differs from %s: run the test with -update and read the diff. Keep a schema's name with schemaNames", golden)
+		t.Errorf("the document differs from %s: run the test with -update and read the diff", golden)
 	}
 }
 

@@ -23,7 +23,7 @@ type queuePage struct {
 	queuestate.Detail
 
 	// Failed counts the queue's failed messages in the store. AllFailed also counts those on the broker, and is the
-	// number that pages show. Failed keeps its narrower meaning because the API has released it.
+	// number that pages show.
 	Failed    int64 `json:"failed"`
 	AllFailed int64 `json:"all_failed"`
 

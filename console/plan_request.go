@@ -145,8 +145,8 @@ func changeLines(rc *requestContext) (lines []string) {
 }
 
 // includesHeld reports whether a plan also takes held messages. A replay does by default, unless a program has fixed
-// its selection among the stored messages, with upto: or place:. Released versions of the holdfast command send such
-// filters, and then replay the held messages themselves.
+// its selection among the stored messages, with upto: or place:. It has then counted or listed what it wants to
+// replay, and held messages would come on top of that.
 func includesHeld(rc *requestContext, r *failures.Request) bool {
 	if rc.params.text("include_held") != "" {
 		return rc.params.flag("include_held")

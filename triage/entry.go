@@ -65,9 +65,6 @@ type Entry struct {
 	Release       string    `json:"release,omitempty"`
 	Token         string    `json:"token,omitempty"`
 
-	// NotBefore is the field of that name in [broker.Capture]. The exports of 0.0.1 have it.
-	NotBefore time.Time `json:"not_before,omitzero"`
-
 	DeadLettered string  `json:"dead_lettered,omitempty"` // the broker's reason for moving it here, such as "rejected"
 	Deaths       []Death `json:"deaths,omitempty"`
 	CaptureError string  `json:"capture_error,omitempty"` // why its failure headers are invalid
@@ -234,7 +231,6 @@ func (e *Entry) setCapture(c *broker.Capture) {
 	e.ErrorSHA256 = c.ErrorSHA256
 	e.Cause = c.Cause
 	e.FirstFailedAt = jsonSafeTime(c.FirstFailedAt)
-	e.NotBefore = jsonSafeTime(c.NotBefore)
 	e.FirstError = c.FirstError
 	e.Failures = c.Failures
 	e.ErrorType = c.Type

@@ -78,7 +78,7 @@ func unmarshalEntry(line []byte, e *Entry) error {
 	if notObject := json.Unmarshal(line, &fields); notObject != nil {
 		return err
 	}
-	for _, name := range []string{"first_failed_at", "failed_at", "not_before", "timestamp"} {
+	for _, name := range []string{"first_failed_at", "failed_at", "timestamp"} {
 		var text string
 		_ = json.Unmarshal(fields[name], &text) // the final Unmarshal reports a value that is not a string
 		if at, ok := timetext.Date(text); ok {

@@ -174,6 +174,14 @@ func finishWork(s *deployment) {
 	testenv.Eventually(t, waitTimeout, "each message is handled", func() bool { return len(handled()) >= len(want) })
 }
 
+// todaysWords makes the changes to a recorded script that the changelog asks for. Files of settings need none.
+var todaysWords = strings.NewReplacer(
+	"--ladder", "--backoff",
+	"outbox stuck", "outbox list --class unknown",
+	"setaside redrive", "setaside replay",
+	" --scan 1m --warn-after 5m", "",
+)
+
 func TestConfigurationOfEachReleaseIsAccepted(t *testing.T) {
 	eachRelease(t, func(t *testing.T, from string) {
 		s := restore(t, from)
@@ -181,7 +189,7 @@ func TestConfigurationOfEachReleaseIsAccepted(t *testing.T) {
 		s.run(testenv.ExitOK, "migrate")
 		s.serve(current)()
 		for line := range strings.Lines(read(t, from, "commands.txt")) {
-			s.run(testenv.ExitOK, line)
+			s.run(testenv.ExitOK, todaysWords.Replace(line))
 		}
 	})
 }

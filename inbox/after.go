@@ -55,7 +55,7 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 		warnIfOriginsDiffer(ctx, earlier, handled)
 		return Result{Outcome: Duplicate, Earlier: countDuplicate(ctx, in, handled, earlier)}, nil
 	case !errors.Is(err, store.ErrNotFound):
-		return Result{}, fmt.Errorf("inbox: %s: looking for %s: %w", consumer, id.Message, err)
+		return Result{}, outageIfUnmigrated(fmt.Errorf("inbox: %s: looking for %s: %w", consumer, id.Message, err))
 	}
 	inner, call, end := beginCall(ctx, messageKey{consumer, id.Message})
 	defer end()

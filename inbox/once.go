@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/store"
@@ -42,7 +43,9 @@ var (
 // duplicate comes from another queue than the first message did, or has another type, [log/slog.Default] gets one
 // warning for that pair of queues or types.
 //
-// A message without an id is refused with [store.ErrConfig], and the consumer parks it for a person.
+// A message without an id is refused with [store.ErrConfig], and the consumer parks it for a person. If the tables
+// need holdfast migrate, the error wraps [store.ErrSchema], and the consumer treats it as an outage: fn has not run, and
+// the message spends no attempt.
 func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func(context.Context) error) (Result, error) {
 	if err := errors.Join(checkKey(consumer, id), require(tx != nil, errNoTx), require(fn != nil, errNoFn)); err != nil {
 		return Result{}, err
@@ -53,7 +56,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 		handled := newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
 		first, earlier, err := tx.RecordInbox(ctx, handled)
 		if err != nil {
-			return Result{}, fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err)
+			return Result{}, outageIfUnmigrated(fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err))
 		}
 		if !first {
 			warnIfOriginsDiffer(ctx, earlier, handled)
@@ -95,6 +98,15 @@ func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, fn func(
 	err := applyAndCheck(ctx, tx, fn)
 	applied = err == nil
 	return err
+}
+
+// outageIfUnmigrated makes an outage of an error that says that the tables are missing or too old. The inbox first sees
+// the database inside a handler, where a plain error would spend the attempts of good messages, and park some of them.
+func outageIfUnmigrated(err error) error {
+	if !errors.Is(err, store.ErrSchema) {
+		return err
+	}
+	return handlercall.WithHint(holdfast.Hold(err), handlercall.Outage)
 }
 
 // require returns nil if ok is true. Otherwise it returns err, wrapped so that the message is parked.

@@ -33,6 +33,7 @@ const flushTimeout = 5 * time.Second
 
 // Run runs a service until ctx ends or a part fails. It returns the errors of the parts, or nil. End ctx on SIGTERM, with
 // [os/signal.NotifyContext]. An outage of the broker or the database is no failure: the parts wait for it to end.
+// If the tables of Store need holdfast migrate, Run returns that error before it starts a part.
 //
 // It stops in this order:
 //
@@ -58,6 +59,9 @@ func Run(ctx context.Context, c Config) error {
 			return err
 		}
 		probes.start(serve)
+	}
+	if err := refuseUnmigrated(ctx, c.Store); err != nil {
+		return errors.Join(err, probes.stop())
 	}
 	if c.Telemetry != nil {
 		stopWatching := c.Telemetry.WatchService(p.consumers, p.relay, p.rows, c.Store)

@@ -2,6 +2,7 @@ package service_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"log"
 	"net"
@@ -251,6 +252,42 @@ func TestAServiceWithoutARelayEndsIfItsTablesAreMissing(t *testing.T) {
 	_, result := f.start()
 	if err := result(); !errors.Is(err, store.ErrSchema) {
 		t.Errorf("Run has returned %v", err)
+	}
+}
+
+// olderTables returns a store whose tables lack the last migration.
+func (f *fixture) olderTables() *sqlite.Store {
+	path := filepath.Join(f.TempDir(), "older.db")
+	script, err := sqlite.Script(sqlite.Layout{}, false)
+	f.must(err)
+	db, err := sql.Open("sqlite", path)
+	f.must(err)
+	_, err = db.ExecContext(f.Context(), strings.SplitAfter(script, "VALUES (6, true);\n")[0])
+	f.must(errors.Join(err, db.Close()))
+	older, err := sqlite.Open(f.Context(), sqlite.Config{Path: path})
+	f.must(err)
+	f.Cleanup(func() { older.Close() })
+	return older
+}
+
+func TestAServiceOnOlderTablesStartsNoPart(t *testing.T) {
+	for _, relay := range []*outbox.RelayConfig{nil, {}} {
+		var calls, tasks atomic.Int64
+		f := newFixture(t, func(context.Context, *holdfast.Message) error { calls.Add(1); return nil })
+		older := f.olderTables()
+		f.Store, f.Relay, f.Mux = older, relay, nil
+		f.Tasks = append(f.Tasks, func(context.Context) error { tasks.Add(1); return nil })
+		f.order()
+		err := service.Run(t.Context(), f.Config)
+		if !errors.Is(err, store.ErrSchema) || !strings.Contains(err.Error(), "run holdfast migrate") || calls.Load()+tasks.Load() > 0 {
+			t.Errorf("%d calls, %d tasks, %v", calls.Load(), tasks.Load(), err)
+		}
+
+		f.must(older.Migrate(t.Context()))
+		stop, result := f.start()
+		testenv.Eventually(t, patience, "the order is handled", func() bool { return calls.Load() == 1 })
+		stop()
+		f.must(result())
 	}
 }
 

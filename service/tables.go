@@ -17,6 +17,21 @@ const (
 	checkInterval = time.Second
 )
 
+// refuseUnmigrated fails if the tables are missing or too old, so that no part takes a message. It asks only once,
+// because a service also starts while its database is down. checkTables or the relay then get the answer later, and
+// report all other faults.
+func refuseUnmigrated(ctx context.Context, tables store.Outbox) error {
+	if tables == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if err := tables.Check(ctx); errors.Is(err, store.ErrSchema) {
+		return fmt.Errorf("service: %w", err)
+	}
+	return nil
+}
+
 // checkTables fails if the database's tables are missing or unusable. A service without a relay needs this check,
 // because it would otherwise be ready while each of its messages fails. It waits out an outage of the database.
 func checkTables(ctx context.Context, tables store.Outbox) error {

@@ -24,7 +24,7 @@ type Handled struct {
 	Duplicates int
 
 	// Queue and Type say where the first message came from. They are no part of the key. Each is empty if the consumer
-	// did not know it, if it is not text of at most 1,024 bytes, or if the tables lack the optional migration that adds them.
+	// did not know it, or if it is not text of at most 1,024 bytes.
 	Queue string
 	Type  string
 }
@@ -47,8 +47,7 @@ type Mark struct {
 type InboxTx interface {
 	// RecordInbox records that h.Consumer has handled h.ID, and returns true. If there is a record already, it counts a
 	// duplicate there, and returns false and that record. If another transaction is recording the same message, it
-	// waits until that one ends. If h has neither a Queue nor a Type, a store need not read those two fields of the
-	// record.
+	// waits until that one ends.
 	RecordInbox(ctx context.Context, h Handled) (first bool, was Handled, err error)
 
 	// ForgetInbox removes the record of a message that was not applied, so that the message runs when it comes again. A

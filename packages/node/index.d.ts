@@ -332,6 +332,7 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
  * Records a message, or an id, in the inbox. It resolves to true if that is new.
  * `consumer` is the name under which the ids are kept: give each queue its own. If you take the id from the body, add
  * the event's type to it. This function warns if one id comes from two queues, or with two types.
+ * It throws an Outage if the database needs holdfast migrate.
  */
 export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
 

@@ -20,6 +20,7 @@ const (
 	codeRecordChanged   = 1020 // another transaction has changed the row since this one read it
 	codeDiskFull        = 1021
 	codeConnections     = 1040 // the server has too many connections
+	codeDatabaseDenied  = 1044
 	codeNoDatabase      = 1046 // none is selected
 	codeNoColumn        = 1054
 	codeDuplicate       = 1062
@@ -116,6 +117,7 @@ func classOfServerError(e gomysql.MySQLError) error {
 // remedies has advice by error number. Each text begins with its separator, so that a missing one adds nothing.
 var remedies = map[uint16]string{
 	codeNoTable:         "; run holdfast migrate, or check that the database and prefix are the right ones",
+	codeNoColumn:        "; run holdfast migrate",
 	codeDoesNotExist:    "; run holdfast migrate, or check that the database and prefix are the right ones",
 	codeTableDenied:     "; GRANT that privilege on the table to the user",
 	codeProcedureDenied: "; GRANT EXECUTE ON the_database.* TO the_user",

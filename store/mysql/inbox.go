@@ -3,9 +3,6 @@ package mysql
 // The inbox records the id of each message that a consumer has handled, in the consumer's own transaction. If the
 // record exists already, the message is a duplicate, and an upsert counts it instead.
 //
-// A record's "place" is where its message came from: the queue and the message type. An optional migration adds those
-// two columns, so statements have a form with them (withPlace) and one without.
-//
 // In SQL, a name in braces, such as {inbox}, gets the prefix of the tables. The columns consumer and id are binary.
 
 import (
@@ -21,52 +18,13 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// handledSQL returns a query for records, to which the caller appends a condition. It reads the time as a number, so
-// that the caller's DSN needs no parseTime.
-func handledSQL(withPlace bool) string {
-	return `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates, ` + storesql.PlaceColumns(withPlace) +
-		` FROM {inbox} FORCE INDEX (PRIMARY) WHERE `
-}
+// handledSQL is a query for records, to which the caller appends a condition. It reads the time as a number, so that the
+// caller's DSN needs no parseTime.
+const handledSQL = `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates, ` + storesql.PlaceColumns +
+	` FROM {inbox} FORCE INDEX (PRIMARY) WHERE `
 
 // isRecord selects one record by its primary key.
 const isRecord = `consumer = ? AND id = ?`
-
-// placeColumns remembers, by connection pool and table prefix, whether an inbox has the optional columns.
-var placeColumns storesql.OptionalColumns[sql.DB]
-
-// hasPlaceColumnsSQL reports whether the inbox has the column first_queue, without reading a row, and without failing
-// if it does not. SQL looks a name up in the subquery's tables first, and then in the outer query's:
-//   - If the inbox has the column, first_queue is the NULL of a LEFT JOIN to no rows, and the result is true.
-//   - If not, first_queue is the 1 of the table "fallback", and the result is false.
-//
-// A query of information_schema would begin the snapshot of the caller's transaction, before that has taken its locks.
-const hasPlaceColumnsSQL = `SELECT (SELECT first_queue IS NULL FROM (SELECT 1) one LEFT JOIN (SELECT * FROM {inbox} LIMIT 0) no_rows ON TRUE)
-	FROM (SELECT 1 AS first_queue) fallback`
-
-// withPlaceIfPossible calls use, and says whether the inbox has the optional columns. If use then finds them missing or
-// forbidden, it corrects the remembered answer, and calls use again without them.
-func withPlaceIfPossible(ctx context.Context, c conn, use func(withPlace bool) error) error {
-	pool := storesql.PoolOf(c.db)
-	// Exist calls the function only if it remembers no answer that is still good.
-	withPlace, err := placeColumns.Exist(pool, c.prefix, func() (bool, error) {
-		exist, err := storesql.ScanValue[bool](c.queryRow(ctx, hasPlaceColumnsSQL))
-		if isDenied(err) { // a user may have grants on the older columns alone
-			return false, nil
-		}
-		return exist, err
-	})
-	if err != nil {
-		return err
-	}
-	err = use(withPlace)
-	// The database may have changed since the answer was stored. Neither of these errors ends the transaction.
-	columnsAreGone := slices.Contains([]uint16{codeNoColumn, codeColumnDenied}, serverError(err).Number)
-	if withPlace && columnsAreGone {
-		placeColumns.NoteMissing(pool, c.prefix)
-		return use(false)
-	}
-	return err
-}
 
 func checkKey(consumer, key string) error {
 	return cmp.Or(storesql.CheckKey(consumer, key), checkLength("the consumer", consumer, maxConsumer), checkLength("the id", key, maxText))
@@ -127,15 +85,9 @@ func (t *Tx) record(ctx context.Context, records []store.Handled) (earlier []sto
 		return nil, err
 	}
 	err = writeAllOrNone(ctx, t.conn, slices.Collect(slices.Chunk(records, maxStatementRows)), func(part []store.Handled) error {
-		upsert := func(withPlace bool) error {
-			some, err := upsertRecords(ctx, t.conn, part, withPlace)
-			earlier = append(earlier, some...)
-			return err
-		}
-		if !slices.ContainsFunc(part, storesql.HasPlace) {
-			return upsert(false) // no place to store, so do not ask whether its columns exist
-		}
-		return withPlaceIfPossible(ctx, t.conn, upsert)
+		some, err := upsertRecords(ctx, t.conn, part)
+		earlier = append(earlier, some...)
+		return err
 	})
 	return earlier, classify("recording in the inbox", err)
 }
@@ -145,26 +97,20 @@ func (t *Tx) record(ctx context.Context, records []store.Handled) (earlier []sto
 // The upsert must really change the row of a duplicate, which counting it does, for two reasons. With the DSN option
 // clientFoundRows, an unchanged row would be reported like a new one. And a row that is newer than the transaction's
 // snapshot is visible to the query afterwards only if this transaction has changed it.
-func upsertRecords(ctx context.Context, c conn, records []store.Handled, withPlace bool) (earlier []store.Handled, err error) {
-	columns, row := `(consumer, id, replay, at)`, `(?, ?, ?, UTC_TIMESTAMP(6))`
-	if withPlace {
-		columns, row = `(consumer, id, replay, at, first_queue, first_type)`, `(?, ?, ?, UTC_TIMESTAMP(6), ?, ?)`
-	}
+func upsertRecords(ctx context.Context, c conn, records []store.Handled) (earlier []store.Handled, err error) {
+	const columns = `(consumer, id, replay, at, first_queue, first_type)`
 	var values []any
 	for _, h := range records {
-		values = append(values, h.Consumer, h.ID, store.Text(h.Replay))
-		if withPlace {
-			values = append(values, storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
-		}
+		values = append(values, h.Consumer, h.ID, store.Text(h.Replay), storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
 	}
-	affected, err := c.execCount(ctx, `INSERT INTO {inbox} `+columns+` VALUES `+commaList(row, len(records))+
+	affected, err := c.execCount(ctx, `INSERT INTO {inbox} `+columns+` VALUES `+commaList(`(?, ?, ?, UTC_TIMESTAMP(6), ?, ?)`, len(records))+
 		` ON DUPLICATE KEY UPDATE duplicates = duplicates + 1`, values...)
 	if err != nil || affected == len(records) { // a new row counts 1 and a changed one 2, so all are new
 		return nil, err
 	}
 	// The count does not say which are duplicates. So read all of them back, and keep those that have been counted.
 	condition, keys := hasKeyOf(records)
-	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL(withPlace)+condition, keys...)
+	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL+condition, keys...)
 	if err == nil && len(all) != len(records) { // a record that is not read must not pass for a new one
 		err = fmt.Errorf("%w: read %d of %d records: check that the ids differ, and sql_select_limit", store.ErrConfig, len(all), len(records))
 	}
@@ -213,11 +159,9 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
 	what := fmt.Sprintf("%q of %q in the inbox", id, consumer)
 	var found []store.Handled
-	err := s.run(ctx, "reading "+what, func(ctx context.Context, c conn) error {
-		return withPlaceIfPossible(ctx, c, func(withPlace bool) (err error) {
-			found, err = queryAll(ctx, c, storesql.ScanHandled, handledSQL(withPlace)+isRecord, []byte(consumer), []byte(id))
-			return err
-		})
+	err := s.run(ctx, "reading "+what, func(ctx context.Context, c conn) (err error) {
+		found, err = queryAll(ctx, c, storesql.ScanHandled, handledSQL+isRecord, []byte(consumer), []byte(id))
+		return err
 	})
 	if err != nil || len(found) == 0 {
 		return store.Handled{}, cmp.Or(err, fmt.Errorf("%w: %s", store.ErrNotFound, what))

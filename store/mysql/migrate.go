@@ -22,14 +22,11 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// neededVersion is the last migration that a program cannot do without. The later ones are optional.
-const neededVersion = 2
-
 // migrationSet returns the migrations for the tables of l. Versions names the table that records which are applied.
 func (l Layout) migrationSet() schema.Set {
 	files, _ := fs.Sub(migrationFiles, "migrations") // the name is valid
 	return schema.Set{
-		Dialect: schema.MySQL, Files: files, Values: map[string]string{"Prefix": l.prefix()}, Versions: l.prefix() + "migrations", Needs: neededVersion,
+		Dialect: schema.MySQL, Files: files, Values: map[string]string{"Prefix": l.prefix()}, Versions: l.prefix() + "migrations",
 	}
 }
 
@@ -88,24 +85,22 @@ func Script(l Layout, down bool) (string, error) {
 // Migrate creates the tables and procedures, or updates them to this version. Processes that migrate at the same time
 // wait for each other. If one is killed, the next finishes its work.
 //
-// If the server refuses a migration that this program can do without, as for a user who may not change the tables or
-// while an open transaction keeps them locked, Migrate logs a warning to [log/slog.Default] and returns nil.
+// If the tables are up to date, the user needs no right to change them. If an open transaction keeps the inbox locked,
+// Migrate gives up with [store.ErrBusy].
 func (s *Store) Migrate(ctx context.Context) error {
-	defer placeColumns.Forget() // the process caches whether an inbox has its optional columns, which may change now
-	if err := s.changeSchema(ctx, "migrating", neededWait, func(c conn) ([]string, error) { return s.neededStatements(ctx, c) }); err != nil {
-		return err
-	}
-	err := s.changeSchema(ctx, "migrating", optionalWait, func(c conn) ([]string, error) { return s.optionalStatements(ctx, c) })
-	if serverError(err).Number != 0 { // the server has refused
-		schema.WarnOfSkipped(ctx, err)
-		return nil
+	err := s.changeSchema(ctx, "migrating", migrateAttempts, func(c conn) ([]string, error) { return s.pendingStatements(ctx, c) })
+	switch code := serverError(err).Number; {
+	case code == codeLockTimeout:
+		return fmt.Errorf("%w; end that transaction, or stop the handlers for a moment, and run holdfast migrate again", err)
+	case code == codeDatabaseDenied, isDenied(err):
+		return fmt.Errorf("%w; run holdfast migrate as a user who has ALL on the database", err)
 	}
 	return err
 }
 
-// neededStatements returns the statements that migrate to neededVersion. For tables that have reached it, they restore
-// missing procedures and rows instead.
-func (s *Store) neededStatements(ctx context.Context, c conn) ([]string, error) {
+// pendingStatements returns the statements that restore the missing procedures and rows of the applied migrations, and
+// then apply the others.
+func (s *Store) pendingStatements(ctx context.Context, c conn) ([]string, error) {
 	if err := reportOldServer(ctx, c); err != nil {
 		return nil, err
 	}
@@ -114,31 +109,17 @@ func (s *Store) neededStatements(ctx context.Context, c conn) ([]string, error) 
 	if err != nil && serverError(err).Number != codeNoTable {
 		return nil, err
 	}
-	if version < neededVersion {
-		return s.upStatements(version, neededVersion)
-	}
-	return s.repairs(ctx, c)
-}
-
-// optionalStatements returns the statements that apply the pending optional migrations, after restoring any missing
-// procedures of the applied ones.
-func (s *Store) optionalStatements(ctx context.Context, c conn) ([]string, error) {
-	version, err := readVersion(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	missing, err := s.missingProcedures(ctx, c, neededVersion, version)
-	if err != nil {
-		return nil, err
-	}
 	pending, err := s.upStatements(version, math.MaxInt64)
-	return append(missing, pending...), err
+	if err != nil || version == 0 {
+		return pending, err
+	}
+	repairs, err := s.repairs(ctx, c, version)
+	return append(repairs, pending...), err
 }
 
 // Rollback removes the procedures, and the tables with all their rows.
 func (s *Store) Rollback(ctx context.Context) error {
-	defer placeColumns.Forget() // as in Migrate
-	return s.changeSchema(ctx, "removing the tables", neededWait, func(c conn) ([]string, error) {
+	return s.changeSchema(ctx, "removing the tables", rollbackAttempts, func(c conn) ([]string, error) {
 		switch _, err := readVersion(ctx, c); {
 		case serverError(err).Number == codeNoTable: // the version table is made first and dropped last: nothing is left
 			return nil, nil
@@ -163,7 +144,7 @@ const migrationLock = `SHA2(CONCAT(DATABASE(), '.{migrations}'), 256)`
 
 // changeSchema takes the migration lock, asks plan for the statements, and runs them. After an error, withConn closes
 // the connection, which frees the lock.
-func (s *Store) changeSchema(ctx context.Context, doing string, wait lockWait, plan func(conn) ([]string, error)) error {
+func (s *Store) changeSchema(ctx context.Context, doing string, attempts int, plan func(conn) ([]string, error)) error {
 	return s.withConn(ctx, s.longPool, doing, func(ctx context.Context, c conn) error {
 		// Each attempt waits for five seconds. GET_LOCK returns 1, 0 or NULL, and "<=> 1" makes that true or false.
 		for locked := false; !locked; {
@@ -176,7 +157,7 @@ func (s *Store) changeSchema(ctx context.Context, doing string, wait lockWait, p
 			return err
 		}
 		for _, statement := range statements {
-			if err := execDDL(ctx, c.db, statement, wait); err != nil {
+			if err := execDDL(ctx, c.db, statement, attempts); err != nil {
 				return err
 			}
 		}
@@ -184,28 +165,19 @@ func (s *Store) changeSchema(ctx context.Context, doing string, wait lockWait, p
 	})
 }
 
-// lockWait says how often a DDL statement tries to lock its table, and what an error calls the locked tables. An
-// attempt takes about four seconds: the session's lock_wait_timeout of two, and ddlPause.
-type lockWait struct {
-	attempts int
-	tables   string
-}
-
-var (
-	// A migration that the program cannot do without keeps trying for about a minute.
-	neededWait = lockWait{attempts: 15, tables: "the tables"}
-
-	// An optional migration gives up soon, because programs also migrate at each start. The optional ones alter only
-	// the inbox.
-	optionalWait = lockWait{attempts: 3, tables: "the inbox"}
+// How often a DDL statement tries to lock its table. An attempt takes about four seconds: the session's
+// lock_wait_timeout of two, and ddlPause.
+const (
+	migrateAttempts  = 3 // few, because the handlers of running programs wait during each
+	rollbackAttempts = 15
 )
 
 const ddlPause = 2 * time.Second
 
 // execDDL runs a statement, and tries again after a pause if it cannot get its lock in time. While DDL waits for an
 // open transaction, all producers queue behind it. The short lock_wait_timeout and the pause let them through.
-func execDDL(ctx context.Context, db Execer, statement string, wait lockWait) (err error) {
-	for range wait.attempts {
+func execDDL(ctx context.Context, db Execer, statement string, attempts int) (err error) {
+	for range attempts {
 		_, err = db.ExecContext(ctx, statement)
 		if serverError(err).Number != codeLockTimeout {
 			return err
@@ -216,5 +188,5 @@ func execDDL(ctx context.Context, db Execer, statement string, wait lockWait) (e
 		case <-time.After(ddlPause):
 		}
 	}
-	return fmt.Errorf("an open transaction uses %s: end it, and run this again: %w", wait.tables, err)
+	return fmt.Errorf("an open transaction uses the tables: %w", err)
 }

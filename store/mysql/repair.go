@@ -7,6 +7,7 @@ package mysql
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
@@ -20,9 +21,9 @@ const restoreLanesSQL = `INSERT IGNORE INTO {leases} (lane, token)
 WITH RECURSIVE lanes (lane) AS (SELECT 0 UNION ALL SELECT lane + 1 FROM lanes WHERE lane + 1 < %d)
 SELECT lane, (SELECT COALESCE(MAX(token), 0) FROM {outbox} WHERE state = 'publishing') FROM lanes`
 
-// repairs returns the statements that bring back missing procedures and leases.
-func (s *Store) repairs(ctx context.Context, c conn) ([]string, error) {
-	statements, err := s.missingProcedures(ctx, c, 0, neededVersion)
+// repairs returns the statements that bring back missing procedures and leases, for tables at that version.
+func (s *Store) repairs(ctx context.Context, c conn, version int64) ([]string, error) {
+	statements, err := s.missingProcedures(ctx, c, version)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +35,7 @@ func (s *Store) repairs(ctx context.Context, c conn) ([]string, error) {
 }
 
 func (s *Store) checkNeedsNoRepair(ctx context.Context, c conn) error {
-	missing, err := s.missingProcedures(ctx, c, 0, neededVersion)
+	missing, err := s.missingProcedures(ctx, c, math.MaxInt64)
 	if err != nil {
 		return err
 	}
@@ -58,10 +59,9 @@ func lacksLanes(ctx context.Context, c conn) (bool, error) {
 	return err == nil && lanes < store.Lanes, err
 }
 
-// missingProcedures returns the CREATE statements of the procedures that do not exist, of the migrations after version
-// from, up to version to.
-func (s *Store) missingProcedures(ctx context.Context, c conn, from, to int64) (missing []string, err error) {
-	statements, err := s.upStatements(from, to)
+// missingProcedures returns the CREATE statements of the procedures that do not exist, of the migrations up to version.
+func (s *Store) missingProcedures(ctx context.Context, c conn, version int64) (missing []string, err error) {
+	statements, err := s.upStatements(0, version)
 	for _, statement := range statements {
 		match := createProcedure.FindStringSubmatch(statement)
 		if match == nil {

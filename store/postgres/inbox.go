@@ -96,20 +96,8 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	// A record's "place" is the queue and the type of its message. Only an optional migration adds those columns.
-	// storePlaceColumns remembers whether they exist, and calls the function to find out.
-	withPlace, err := storePlaceColumns.Exist(s.pool, s.table("inbox"), func() (bool, error) {
-		return storesql.ScanValue[bool](s.pool.QueryRow(ctx, s.sql(hasPlaceColumnsSQL)))
-	})
-	if err != nil {
-		return store.Handled{}, classify("reading the inbox", s.grants(grantInbox), err)
-	}
-	query := `SELECT ` + storesql.HandledColumns(withPlace) + ` FROM {Inbox} WHERE consumer = $1 AND id = $2`
-	h, err := byKey(ctx, s, "the inbox", grantInbox, storesql.ScanHandled, query, consumer, id)
-	if withPlace && errors.Is(err, store.ErrSchema) { // they are gone, as after a restore, so stop using them
-		storePlaceColumns.NoteMissing(s.pool, s.table("inbox"))
-	}
-	return h, err
+	const query = `SELECT ` + storesql.HandledColumns + ` FROM {Inbox} WHERE consumer = $1 AND id = $2`
+	return byKey(ctx, s, "the inbox", grantInbox, storesql.ScanHandled, query, consumer, id)
 }
 
 // Mark implements [store.Inbox]. A row without set_at is no mark: [lockMarkSQL] has only made it to have a row to lock.

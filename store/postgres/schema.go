@@ -7,9 +7,9 @@ import (
 	"context"
 	"database/sql"
 	"embed"
+	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -23,7 +23,8 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// expectedSchema is the result of the required migrations, as describe reports it.
+// expectedSchema is the result of the migrations, as describe reports it. It leaves out outbox.scheduled and relays.idle,
+// which nothing uses.
 //
 //go:embed expected.txt
 var expectedSchema string
@@ -33,9 +34,6 @@ func (n tableNames) migrationSet() schema.Set {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return schema.Set{
 		Dialect: schema.Postgres, Files: files, Values: n.values(), Versions: n.table("holdfast_migrations"), Schema: n.schema,
-		Needs: 5, // this program also works without the later migrations
-		// Migration 4 drops columns that older programs use, and 6 adds two of them again, so the two commit together.
-		Repair: schema.Repair{Of: 4, By: 6},
 		// Up to version 3, the version table was named "migrations". Another tool may use that name too, so the table is
 		// taken for Holdfast's only if "leases" exists beside it.
 		Former: schema.Former{Table: n.table("migrations"), Beside: n.table("leases"), Until: 3},
@@ -56,25 +54,19 @@ func Script(l Layout, down bool) (string, error) {
 // Migrate creates the schema and the tables, or updates them to this version. The role
 // owns what it creates. Processes that migrate at the same time wait for each other.
 //
-// If the role may not change the tables, or an open transaction keeps them locked, but this
-// program can use them as they are, Migrate logs a warning to [slog.Default] and returns nil.
+// If the tables are up to date, the role needs no right to change them. If an open transaction keeps the inbox locked,
+// Migrate gives up with [store.ErrBusy].
 func (s *Store) Migrate(ctx context.Context) error {
-	defer forgetPlaceColumns() // the inbox caches whether it has two optional columns, which a migration adds
-	return s.withDB("migrating", s.sql(grantMigrate), func(db *sql.DB) error {
-		err := s.migrationSet().Up(ctx, db)
-		// The last two codes come from lock_timeout and statement_timeout, as when an open transaction locks the tables.
-		isPrevented := slices.Contains([]string{codePermission, codeNoLock, codeQueryCanceled}, sqlState(err))
-		if isPrevented && s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe) == nil {
-			schema.WarnOfSkipped(ctx, fmt.Errorf("%w: %w", classOf(err), err))
-			return nil
-		}
-		return err
-	})
+	advice := "run holdfast migrate. To create the tables: " + s.sql(grantMigrate)
+	err := s.withDB("migrating", advice, func(db *sql.DB) error { return s.migrationSet().Up(ctx, db) })
+	if errors.Is(err, store.ErrBusy) {
+		return fmt.Errorf("%w; end that transaction, or stop the handlers for a moment, and run holdfast migrate again", err)
+	}
+	return err
 }
 
 // Rollback removes the tables with all their rows. The schema stays.
 func (s *Store) Rollback(ctx context.Context) error {
-	defer forgetPlaceColumns() // as in Migrate
 	return s.withDB("removing the tables", s.sql(grantMigrate), func(db *sql.DB) error { return s.migrationSet().Down(ctx, db) })
 }
 

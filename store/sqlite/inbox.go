@@ -3,16 +3,11 @@ package sqlite
 // The inbox records the id of each message that a consumer has handled, so that it can skip duplicates. It also keeps
 // marks: a mark says how far a consumer has come in the events of one aggregate, such as one order.
 //
-// A record's "place" is where its message came from: the queue and the message type. An optional migration adds those
-// two columns, so statements have a form with them (withPlace) and one without.
-//
 // In the statements, the method sql replaces {inbox} and the like with the tables' names, and {now} with the database's
 // clock. That and the column "at", the time of a record, are in microseconds since 1970.
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
@@ -26,46 +21,12 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was 
 	if err := t.check(ctx); err != nil {
 		return false, was, err
 	}
-	var withPlace bool // h has a queue or a type, and the table has the columns for them
-	if storesql.HasPlace(h) {
-		withPlace, err = t.hasPlaceColumns(ctx)
-	}
-	if err != nil {
-		return false, was, classify("recording in the inbox", err)
-	}
-	insert := `INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)`
-	args := []any{h.Consumer, h.ID, h.Replay}
-	if withPlace {
-		insert = `INSERT INTO {inbox} (consumer, id, replay, first_queue, first_type) VALUES (?, ?, ?, ?, ?)`
-		args = append(args, storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
-	}
-	statement := insert + ` ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + storesql.HandledColumns(withPlace)
-	was, err = storesql.ScanHandled(storesql.QueryRow(ctx, t.conn, t.sql(statement), args...))
-	err = classify("recording in the inbox", err)
-	if withPlace && errors.Is(err, store.ErrSchema) {
-		// The columns have gone, as after the restore of an older backup. This call fails, and the next does without
-		// them.
-		placeColumns.NoteMissing(storesql.PoolOf(t.conn), t.prefix)
-	}
-	return err == nil && was.Duplicates == 0, was, err
-}
-
-// placeColumns caches which inboxes have the optional columns for a record's queue and type. It tells inboxes apart by
-// their connection pool and the prefix of their tables.
-var placeColumns storesql.OptionalColumns[sql.DB]
-
-const hasPlaceColumnsSQL = `SELECT count(*) = 2 FROM pragma_table_info('{inbox}') WHERE name IN ('first_queue', 'first_type')`
-
-// hasPlaceColumns asks the database unless placeColumns has the answer.
-func (t *Tx) hasPlaceColumns(ctx context.Context) (bool, error) {
-	return placeColumns.Exist(storesql.PoolOf(t.conn), t.prefix, func() (bool, error) {
-		// This update changes nothing, but takes the write lock before the query. If a transaction reads first, SQLite
-		// does not let it wait for that lock later, but fails it.
-		if _, err := t.conn.ExecContext(ctx, t.sql(`UPDATE {inbox} SET duplicates = duplicates WHERE false`)); err != nil {
-			return false, err
-		}
-		return storesql.ScanValue[bool](storesql.QueryRow(ctx, t.conn, t.sql(hasPlaceColumnsSQL)))
-	})
+	const statement = `
+INSERT INTO {inbox} (consumer, id, replay, first_queue, first_type) VALUES (?, ?, ?, ?, ?)
+ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + storesql.HandledColumns
+	was, err = storesql.ScanHandled(storesql.QueryRow(ctx, t.conn, t.sql(statement),
+		h.Consumer, h.ID, h.Replay, storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type)))
+	return err == nil && was.Duplicates == 0, was, classify("recording in the inbox", err)
 }
 
 // ForgetInbox implements [store.InboxTx].
@@ -130,11 +91,7 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	withPlace, err := get(ctx, s, "the columns of the inbox", storesql.ScanValue[bool], hasPlaceColumnsSQL)
-	if err != nil {
-		return store.Handled{}, err
-	}
-	statement := `SELECT ` + storesql.HandledColumns(withPlace) + ` FROM {inbox} WHERE consumer = ? AND id = ?`
+	const statement = `SELECT ` + storesql.HandledColumns + ` FROM {inbox} WHERE consumer = ? AND id = ?`
 	return get(ctx, s, "a record of the inbox", storesql.ScanHandled, statement, consumer, id)
 }
 

@@ -21,14 +21,11 @@ var migrations embed.FS
 // the prefix of the [Layout].
 const versionTable = "migrations"
 
-// migrationSet describes the migrations, for tables with n's prefix. This program needs them up to version 5, and the
-// later ones are optional. Migration 4 breaks older programs that still run, and migration 6 makes their producers work
-// again, so the two commit together (Repair).
+// migrationSet describes the migrations, for tables with n's prefix.
 func (n tableNames) migrationSet() schema.Set {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return schema.Set{
 		Dialect: schema.SQLite, Files: files, Values: map[string]string{"Prefix": n.prefix}, Versions: n.prefix + versionTable,
-		Needs: 5, Repair: schema.Repair{Of: 4, By: 6},
 	}
 }
 
@@ -44,13 +41,11 @@ func Script(l Layout, down bool) (string, error) {
 
 // Migrate creates the tables, or updates them to this version.
 func (s *Store) Migrate(ctx context.Context) error {
-	defer placeColumns.Forget() // a cache of which inboxes have the optional columns
 	return classify("migrating", s.migrationSet().Up(ctx, s.writer))
 }
 
 // Rollback removes the tables with all their rows.
 func (s *Store) Rollback(ctx context.Context) error {
-	defer placeColumns.Forget()
 	return classify("rolling back", s.migrationSet().Down(ctx, s.writer))
 }
 
@@ -79,11 +74,11 @@ func (s *Store) Check(ctx context.Context) error {
 	return err
 }
 
-// expectedSchema runs the required migrations on a database in memory, and describes the result. So no hand-written
+// expectedSchema runs the migrations on a database in memory, and describes the result. So no hand-written
 // description can disagree with them.
 func (s *Store) expectedSchema(ctx context.Context) ([]schema.Object, error) {
-	set := s.migrationSet()
-	script, err := set.ScriptTo(set.Needs)
+	const down = false
+	script, err := s.migrationSet().Script(down)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +94,7 @@ func (s *Store) expectedSchema(ctx context.Context) ([]schema.Object, error) {
 	return describe(ctx, db, s.prefix)
 }
 
-// withoutHarmlessExtras removes from actual what a user or an optional migration may have added: columns and indexes
+// withoutHarmlessExtras removes from actual what a user or a later migration may have added: columns and indexes
 // that are not in want. A unique index stays, and so fails the check, because it could refuse the store's rows.
 func withoutHarmlessExtras(actual, want []schema.Object) []schema.Object {
 	return slices.DeleteFunc(actual, func(o schema.Object) bool {

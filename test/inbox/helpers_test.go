@@ -45,6 +45,7 @@ type stores interface {
 	store.Inbox
 	store.SetAsides
 	Migrate(ctx context.Context) error
+	Rollback(ctx context.Context) error
 }
 
 // transaction is one of a service, in which it has a table of its own.

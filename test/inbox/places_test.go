@@ -157,51 +157,6 @@ func TestBatch_warns_of_the_right_message(t *testing.T) {
 	})
 }
 
-// undoPlacesSQL makes the tables those of a release whose records had no place.
-func (a dbAddress) undoPlacesSQL() []string {
-	const columns = "ALTER TABLE holdfast_inbox DROP COLUMN first_"
-	switch {
-	case a.Kind == onSQLite:
-		return []string{columns + "queue", columns + "type", "DELETE FROM holdfast_migrations WHERE version_id = 7"}
-	case a.DSN != "":
-		return []string{columns + "queue", columns + "type", "DROP PROCEDURE holdfast_once_from"}
-	}
-	return []string{strings.ReplaceAll(`ALTER TABLE ~.inbox DROP COLUMN first_queue CASCADE, DROP COLUMN first_type CASCADE;
-		DROP FUNCTION ~.once(text, text, text, text), ~.once(text, bigint, text, text), ~.once(text, uuid, text, text)`, "~", a.Schema)}
-}
-
-// The process also uses a migrated database, whose answer must not count for the other.
-func TestOnce_works_without_the_optional_migration(t *testing.T) {
-	eachDatabase(t, func(t *testing.T, at dbAddress, migrated *service) {
-		older := newDatabase(t, at.Kind)
-		for _, statement := range older.undoPlacesSQL() {
-			if err := older.exec(t.Context(), statement); err != nil {
-				t.Fatal(err)
-			}
-		}
-		unmigrated, err := older.open(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer unmigrated.close()
-		warnings := watchPlaceWarnings(t)
-		for _, s := range []*service{migrated, unmigrated, migrated} {
-			var effects int
-			for name, handle := range s.entryPoints(&effects) {
-				effects = 0
-				err := errors.Join(handle(t.Context(), messageFrom("1", "orders", "paid", "")), handle(t.Context(), messageFrom("1", "mail", "paid", "")))
-				if err != nil || effects != 1 {
-					t.Errorf("%s: %d effects, %v", name, effects, err)
-				}
-				if s == migrated {
-					warnings.want(t, name+" with the migration", "mail paid, orders paid")
-				}
-				warnings.want(t, name+" without the migration")
-			}
-		}
-	})
-}
-
 func TestOnce_does_not_warn_of_retries_and_replays(t *testing.T) {
 	onDatabases(t, []string{onSQLite}, func(t *testing.T, _ dbAddress, s *service) {
 		t.Run("membroker", func(t *testing.T) {

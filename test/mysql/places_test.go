@@ -1,8 +1,6 @@
 package mysql
 
 import (
-	"database/sql"
-	"slices"
 	"strings"
 	"testing"
 
@@ -20,52 +18,15 @@ func atVersion2(t *testing.T, m testenv.MySQL) *database {
 	return d
 }
 
-func (d *database) recordFrom(t *testing.T, db *sql.DB, id, queue string) store.Handled {
-	t.Helper()
-	tx := begin(t, db)
-	_, was, err := d.layout.Tx(tx).RecordInbox(t.Context(), store.Handled{Consumer: "billing", ID: id, Queue: queue})
-	must(t, err)
-	must(t, tx.Commit())
-	return was
-}
-
-func TestThePlaceOfARecordIsOptionalAndCostsNoRoundTrip(t *testing.T) {
+func TestVersion2IsRefusedUntilItsOwnerMigrates(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		d := atVersion2(t, m)
-		must(t, d.store.Check(t.Context()))
-		relay := d.open(t, d.newUser(t, "r", "SELECT, INSERT, UPDATE, DELETE ON *").URL)
-		must(t, relay.Migrate(t.Context()))
-		must(t, relay.Check(t.Context()))
-		d.expect(t, "SELECT MAX(version_id) FROM holdfast_migrations", "2")
-
-		p := startProxy(t, d.MySQL, nil)
-		db := openDB(t, p.DSN())
-		roundTrips := func(id, queue string) []string {
-			p.takeCommands()
-			d.recordFrom(t, db, id, queue)
-			return p.takeCommands()
-		}
-		usesColumns := func(command string) bool {
-			return strings.HasPrefix(command, "INSERT") && strings.Contains(command, "first_queue")
-		}
-		if first := roundTrips("1", "orders"); slices.ContainsFunc(first, usesColumns) {
-			t.Errorf("a statement has failed: %q", first)
-		}
-		plain := len(roundTrips("2", ""))
-		if got := roundTrips("3", "orders"); len(got) != plain {
-			t.Errorf("without the migration, %q are not %d round trips", got, plain)
-		}
+		s := d.open(t, d.newUser(t, "r", "SELECT, INSERT, UPDATE, DELETE, EXECUTE ON *").URL)
+		wantError(t, s.Check(t.Context()), store.ErrSchema, "needs 3: run holdfast migrate")
+		wantError(t, s.Migrate(t.Context()), store.ErrRefused, "run holdfast migrate as a user who")
 		must(t, d.store.Migrate(t.Context()))
-		roundTrips("4", "orders")
-		if got := roundTrips("5", "orders"); len(got) != plain {
-			t.Errorf("with the migration, %q are not %d round trips", got, plain)
-		}
-		d.expect(t, "SELECT GROUP_CONCAT(id ORDER BY id) FROM holdfast_inbox WHERE first_queue = 'orders'", "4,5")
-
-		d.SQL(t, "ALTER TABLE holdfast_inbox DROP first_queue, DROP first_type") // as after a restore
-		if was := d.recordFrom(t, db, "5", "mail"); was.Duplicates != 1 {
-			t.Errorf("without the columns: %+v", was)
-		}
+		must(t, s.Migrate(t.Context())) // as a program does at each start
+		must(t, s.Check(t.Context()))
 	})
 }
 
@@ -91,7 +52,7 @@ func TestMigrateRestoresTheProceduresOfOlderAndNewerDumps(t *testing.T) {
 		must(t, d.store.Migrate(t.Context()))
 		d.expectMigrated(t)
 		d.SQL(t, "DROP PROCEDURE holdfast_once_from")
-		must(t, d.store.Check(t.Context()))
+		wantError(t, d.store.Check(t.Context()), store.ErrSchema, "holdfast_once_from is missing")
 		must(t, d.store.Migrate(t.Context()))
 		d.expectMigrated(t)
 	})

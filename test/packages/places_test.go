@@ -5,9 +5,11 @@ package packages
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store/mysql"
+	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
 func TestEachClientWarnsOfOneIDFromTwoPlaces(t *testing.T) {
@@ -15,44 +17,38 @@ func TestEachClientWarnsOfOneIDFromTwoPlaces(t *testing.T) {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			onEachDatabase(t, l, func(t *testing.T, s *service) {
-				s.run("places", append([]string{"warns"}, s.clientsOfOnce()...)...)
+				s.run("places", s.clientsOfOnce()...)
 				s.wantOnePaymentForEachClient(t)
 			})
 		})
 	}
 }
 
-func TestEachClientWorksWithoutTheOptionalMigration(t *testing.T) {
+func TestEachClientReportsAnOutageUntilTheTablesAreMigrated(t *testing.T) {
 	for l := range databaseClients {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			onEachDatabase(t, l, func(t *testing.T, s *service) {
+				refused := append([]string{"outage"}, s.clientsOfOnce()...)
 				if s.onMySQL {
-					s.ask("DROP PROCEDURE holdfast_once_from; ALTER TABLE holdfast_inbox DROP first_queue, DROP first_type")
+					s.holdfast("migrate --down --yes")
+					s.run("unmigrated", refused...)
+					script, err := mysql.Script(mysql.Layout{}, false)
+					must(t, err)
+					s.ask(strings.SplitAfter(script, "VALUES (2);\n")[0])
 				} else {
-					s.ask = s.useDatabase(`ALTER TABLE holdfast.inbox DROP first_queue CASCADE, DROP first_type CASCADE;
-						DROP FUNCTION holdfast.once(text, text, text, text), holdfast.once(text, bigint, text, text), holdfast.once(text, uuid, text, text)`)
+					const dropTables = "ALTER TABLE payments SET SCHEMA public; DROP SCHEMA holdfast CASCADE"
+					s.useDatabase(dropTables)
+					s.run("unmigrated", refused...)
+					script, err := postgres.Script(postgres.Layout{}, false)
+					must(t, err)
+					s.ask = s.useDatabase(dropTables, strings.SplitAfter(script, "VALUES (7, true);\n")[0])
 				}
-				s.run("places", append([]string{"silent"}, s.clientsOfOnce()...)...)
+				s.run("unmigrated", refused...)
+				s.holdfast("migrate")
+				s.run("unmigrated", append([]string{"done"}, s.clientsOfOnce()...)...)
 				s.wantOnePaymentForEachClient(t)
 			})
-		})
-	}
-}
-
-// An older Holdfast restores only the procedures that it knows.
-func TestEachClientWorksWithTheColumnsButNotTheProcedure(t *testing.T) {
-	for l := range databaseClients {
-		t.Run(l.name, func(t *testing.T) {
-			t.Parallel()
-			db := testenv.NeedMySQL(t, "mariadb")
-			s := newService(t, l)
-			s.useMySQL(db)
-			s.onMySQL = true
-			s.ask = func(query string) string { return db.SQL(t, query) }
-			s.ask("CREATE TABLE payments (id serial, order_id int); DROP PROCEDURE holdfast_once_from")
-			s.run("places", append([]string{"silent"}, s.clientsOfOnce()...)...)
-			s.wantOnePaymentForEachClient(t)
 		})
 	}
 }

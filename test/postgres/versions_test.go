@@ -71,21 +71,9 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 	}
 }
 
-func TestVersion3ServicesWorkIfTheMigrationStopsHalfway(t *testing.T) {
-	p, s, _ := atVersion(t, 3)
-	p.exec(t, `CREATE TABLE `+p.table("inbox_duplicates")+` ()`) // migration 5 needs that name
-	if s.Migrate(testContext(t)) == nil {
-		t.Fatal("the migration did not stop")
-	}
-	p.addAsVersion3(t)
-	p.exec(t, `DROP TABLE `+p.table("inbox_duplicates"))
-	must(t, s.Migrate(testContext(t)))
-	must(t, s.Check(testContext(t)))
-}
-
 func TestVersion3IsNamed(t *testing.T) {
 	_, s, _ := atVersion(t, 3)
-	wantError(t, s.Check(testContext(t)), store.ErrSchema, "at version 3", "needs 5", "holdfast migrate")
+	wantError(t, s.Check(testContext(t)), store.ErrSchema, "at version 3", "needs 8", "holdfast migrate")
 }
 
 func TestVersionsOfTheUsersOwnGooseAreNotOurs(t *testing.T) {
@@ -98,18 +86,16 @@ func TestVersionsOfTheUsersOwnGooseAreNotOurs(t *testing.T) {
 	p.exec(t, `SELECT FROM `+p.table("migrations"))
 }
 
-func TestVersion5IsEnough(t *testing.T) {
-	for version, enough := range map[int]bool{4: false, 5: true} {
+func TestEachOlderVersionIsRefusedUntilItsOwnerMigrates(t *testing.T) {
+	for version := 4; version <= 7; version++ {
 		p, owner, _ := atVersion(t, version)
 		_, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
 		s := p.openAt(t, as)
-		for _, err := range []error{s.Migrate(testContext(t)), s.Check(testContext(t))} {
-			if (err == nil) != enough {
-				t.Errorf("version %d: %v", version, err)
-			}
-		}
+		wantError(t, s.Check(testContext(t)), store.ErrSchema, fmt.Sprint("at version ", version), "needs 8", "holdfast migrate")
+		wantError(t, s.Migrate(testContext(t)), store.ErrRefused, "as the tables' owner: run holdfast migrate")
 		must(t, owner.Migrate(testContext(t)))
-		p.addAsVersion3(t)
+		must(t, s.Migrate(testContext(t))) // as a program does at each start
+		must(t, s.Check(testContext(t)))
 	}
 }
 

@@ -2,12 +2,14 @@ package serve
 
 import (
 	"database/sql"
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/mysql"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
@@ -49,19 +51,26 @@ func (h *host) runWithoutAllClear(code int, line string, says ...string) string 
 	return out
 }
 
+func wantBusy(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, store.ErrBusy) {
+		t.Errorf("a program's own Migrate has returned %v", err)
+	}
+}
+
 // migrateBesideAHungHandler runs the command while a transaction on the inbox is open, and again after endTransaction.
-func (h *host) migrateBesideAHungHandler(migration string, endTransaction func() error) {
+func (h *host) migrateBesideAHungHandler(endTransaction func() error) {
 	h.t.Helper()
-	out := h.runWithoutAllClear(1, "migrate", migration, "skipped", "an open transaction uses the inbox")
+	out := h.runWithoutAllClear(1, "migrate", "an open transaction uses the", "run holdfast migrate again")
 	if strings.Contains(out, "owner") {
 		h.t.Errorf("the owner is sent to the owner:\n%s", out)
 	}
-	h.runWithoutAllClear(0, "migrate --check", migration)
+	h.runWithoutAllClear(testenv.ExitUsage, "migrate --check", "run holdfast migrate")
 	must(h.t, endTransaction())
 	h.run(testenv.ExitOK, "migrate", allMigrated)
 }
 
-func TestMigrate_says_what_it_has_skipped_on_PostgreSQL(t *testing.T) {
+func TestMigrate_fails_if_it_cannot_apply_the_last_migration_on_PostgreSQL(t *testing.T) {
 	t.Parallel()
 	c := newDatabasePair(t)
 	script, err := postgres.Script(postgres.Layout{}, false)
@@ -73,7 +82,7 @@ func TestMigrate_says_what_it_has_skipped_on_PostgreSQL(t *testing.T) {
 	must(t, err)
 	c.sql("CREATE ROLE limited LOGIN; GRANT USAGE ON SCHEMA holdfast TO limited; GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO limited")
 	limited := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + strings.Replace(c.url, "app@", "limited@", 1)}}
-	limited.runWithoutAllClear(0, "migrate", "migration 8", "as the tables' owner")
+	limited.runWithoutAllClear(testenv.ExitUnreachable, "migrate", "as the tables' owner: run holdfast migrate")
 
 	hung, err := conn.Begin(t.Context())
 	must(t, err)
@@ -82,12 +91,12 @@ func TestMigrate_says_what_it_has_skipped_on_PostgreSQL(t *testing.T) {
 	program, err := postgres.Open(t.Context(), postgres.Config{URL: c.url})
 	must(t, err)
 	defer program.Close()
-	must(t, program.Migrate(t.Context()))
+	wantBusy(t, program.Migrate(t.Context()))
 	owner := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + c.url}}
-	owner.migrateBesideAHungHandler("migration 8", func() error { return hung.Rollback(t.Context()) })
+	owner.migrateBesideAHungHandler(func() error { return hung.Rollback(t.Context()) })
 }
 
-func TestMigrate_says_what_it_has_skipped_on_MySQL(t *testing.T) {
+func TestMigrate_fails_if_it_cannot_apply_the_last_migration_on_MySQL(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		script, err := mysql.Script(mysql.Layout{}, false)
 		must(t, err)
@@ -102,8 +111,8 @@ func TestMigrate_says_what_it_has_skipped_on_MySQL(t *testing.T) {
 		program, err := mysql.Open(t.Context(), mysql.Config{URL: m.URL})
 		must(t, err)
 		defer program.Close()
-		must(t, program.Migrate(t.Context()))
+		wantBusy(t, program.Migrate(t.Context()))
 		owner := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + m.URL}}
-		owner.migrateBesideAHungHandler("migration 3", hung.Rollback)
+		owner.migrateBesideAHungHandler(hung.Rollback)
 	})
 }

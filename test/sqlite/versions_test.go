@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -39,21 +40,14 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 	}
 }
 
-func TestVersion3ServicesWorkIfTheMigrationStopsHalfway(t *testing.T) {
-	p, s := atVersion(t, 3)
-	p.mustExec(t, `CREATE TABLE holdfast_inbox_duplicates (n)`) // migration 5 needs that name
-	if s.Migrate(t.Context()) == nil {
-		t.Fatal("the migration did not stop")
-	}
-	p.addAsVersion3(t)
-}
-
-func TestVersion5IsEnough(t *testing.T) {
-	for version, enough := range map[int]bool{4: false, 5: true} {
+func TestEachOlderVersionIsRefusedUntilItIsMigrated(t *testing.T) {
+	for version := 1; version <= 6; version++ {
 		_, s := atVersion(t, version)
-		if err := s.Check(t.Context()); (err == nil) != enough {
+		if err := s.Check(t.Context()); !errors.Is(err, store.ErrSchema) || !strings.Contains(err.Error(), "needs 7: run holdfast migrate") {
 			t.Errorf("version %d: %v", version, err)
 		}
+		must(t, s.Migrate(t.Context()))
+		must(t, s.Check(t.Context()))
 	}
 }
 

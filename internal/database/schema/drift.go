@@ -2,12 +2,11 @@ package schema
 
 // This file detects schema drift: differences between a store's tables and what its migrations create.
 //
-// Migrations are numbered, and a table (named by Set.Versions) records those that are applied. A program needs those up
-// to Set.Needs. Later ones are optional: it knows them, but also works without them.
+// Migrations are numbered, and a table (named by Set.Versions) records those that are applied. A program needs all
+// that it knows.
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -51,9 +50,8 @@ func Format(objects []Object) string {
 	return strings.Join(lines, "")
 }
 
-// Verify checks that the required migrations are applied and the schema matches them. Otherwise it returns a
-// [store.ErrSchema] that names each difference and the command to run. Other errors come from the database. If only
-// optional migrations are missing, it calls the function of [ReportPending].
+// Verify checks that all migrations are applied and the schema matches them. Otherwise it returns a
+// [store.ErrSchema] that names each difference and the command to run. Other errors come from the database.
 //
 // want lists the objects that the migrations create, and have returns those in the database. Each object that is not
 // in want counts as a difference, so have must leave out additions that do no harm.
@@ -71,16 +69,11 @@ func (s Set) Verify(
 	if err != nil {
 		return err
 	}
-	needed := cmp.Or(s.Needs, latest)
 	switch {
 	case version <= 0: // no version table, or no migration in it
-		return s.absentError(ctx, db, needed) // "too old" instead, if the table exists under an older release's name
-	case version < needed:
-		return s.tooOldError(version, needed)
-	}
-	// If the caller has used ReportPending, tell it of optional migrations that are not applied.
-	if report, wanted := ctx.Value(pendingKey{}).(func(version, latest int64)); wanted && version < latest {
-		report(version, latest)
+		return s.absentError(ctx, db, latest) // "too old" instead, if the table exists under an older release's name
+	case version < latest:
+		return s.tooOldError(version, latest)
 	}
 	actual, err := have(ctx)
 	if err != nil {
@@ -97,14 +90,6 @@ func (s Set) Verify(
 	// No migration explains the differences. The version table's name tells the user where the tables are.
 	return fmt.Errorf("%w: in the tables beside %s, %s: undo by hand what was changed there; "+
 		"holdfast migrate --print shows how each was made", store.ErrSchema, s.Versions, differences)
-}
-
-type pendingKey struct{}
-
-// ReportPending returns a context that makes [Set.Verify] call report if optional migrations, those after [Set].Needs,
-// are missing. Callers reach Verify through a store's method Check, which takes a context and returns only an error.
-func ReportPending(ctx context.Context, report func(version, latest int64)) context.Context {
-	return context.WithValue(ctx, pendingKey{}, report)
 }
 
 func (s Set) tooOldError(version, needed int64) error {

@@ -75,19 +75,6 @@ func TestUpDownUp(t *testing.T) {
 	}
 }
 
-func TestVerifyReportsOptionalMigrations(t *testing.T) {
-	db := openDB(t, filepath.Join(t.TempDir(), "db"))
-	must(t, testSet("00001_a.sql").Up(t.Context(), db))
-	s := testSet("00001_a.sql", "00002_b.sql")
-	s.Needs = 1
-	var got [2]int64
-	ctx := ReportPending(t.Context(), func(version, latest int64) { got = [2]int64{version, latest} })
-	must(t, s.Verify(ctx, db, nil, func(context.Context) ([]Object, error) { return nil, nil }))
-	if got != [2]int64{1, 2} {
-		t.Errorf("reported %v", got)
-	}
-}
-
 func TestScriptMatchesMigrations(t *testing.T) {
 	ctx, db, s := context.Background(), openDB(t, filepath.Join(t.TempDir(), "db")), testSet("00001_a.sql", "00002_b.sql")
 	up, err := s.Script(false)

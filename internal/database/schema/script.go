@@ -9,7 +9,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -29,20 +28,13 @@ func (s Set) Script(down bool) (string, error) {
 	if down {
 		err = s.scriptDown(&out, names)
 	} else {
-		err = s.scriptUp(&out, math.MaxInt64)
+		err = s.scriptUp(&out)
 	}
 	return out.String(), err
 }
 
-// ScriptTo returns the SQL that makes the tables from nothing, with the migrations up to version.
-func (s Set) ScriptTo(version int64) (string, error) {
-	var out strings.Builder
-	err := s.scriptUp(&out, version)
-	return out.String(), err
-}
-
-// scriptUp writes the SQL that creates goose's version table, and applies and records the migrations up to last.
-func (s Set) scriptUp(out *strings.Builder, last int64) error {
+// scriptUp writes the SQL that creates goose's version table, and applies and records the migrations.
+func (s Set) scriptUp(out *strings.Builder) error {
 	if s.Schema != "" {
 		fmt.Fprintf(out, "CREATE SCHEMA IF NOT EXISTS %s;\n\n", s.Schema)
 	}
@@ -52,15 +44,17 @@ func (s Set) scriptUp(out *strings.Builder, last int64) error {
 	}
 	fmt.Fprintf(out, "%s;\n", table)
 	s.scriptVersion(out, 0) // goose begins its table with a row for version 0
-	return s.eachUp(1, last, func(version int64, up string) {
-		fmt.Fprintf(out, "\n%s\n", up)
-		s.scriptVersion(out, version)
+	migrations, err := s.Migrations()
+	for _, m := range migrations {
+		fmt.Fprintf(out, "\n%s\n", m.Up)
+		s.scriptVersion(out, m.Version)
 		// Releases up to this version had another name for the version table. A user who has applied the script of such a
 		// release needs the rename before the later migrations. For anybody else the statement does nothing.
-		if version == s.Former.Until {
+		if m.Version == s.Former.Until {
 			out.WriteString(s.renameSQL())
 		}
-	})
+	}
+	return err
 }
 
 // Migration is the SQL of one version.
@@ -88,17 +82,6 @@ func (s Set) Migrations() ([]Migration, error) {
 		}
 	}
 	return migrations, nil
-}
-
-// eachUp calls visit with the Up of each migration from version first to last, both included.
-func (s Set) eachUp(first, last int64, visit func(version int64, up string)) error {
-	migrations, err := s.Migrations()
-	for _, m := range migrations {
-		if first <= m.Version && m.Version <= last {
-			visit(m.Version, m.Up)
-		}
-	}
-	return err
 }
 
 // scriptVersion writes the statement that records a version as applied.

@@ -43,15 +43,8 @@ type Set struct {
 	// includes the schema.
 	Versions string
 
-	// Needs is the oldest version that this program works with; 0 means the latest.
-	Needs int64
-
 	// Former is optional: the name that older releases of Holdfast gave the version table, which is then renamed.
 	Former Former
-
-	// Repair is optional: a migration that breaks older programs which still run, and a later one that makes them work
-	// again. The two commit together.
-	Repair Repair
 
 	// Schema is created if it is missing. PostgreSQL only; empty for none.
 	Schema string
@@ -69,10 +62,6 @@ func (s Set) Up(ctx context.Context, db *sql.DB) error {
 		return err
 	}
 	return s.migrate(ctx, db, func(p *goose.Provider) error {
-		// goose commits each migration by itself, so if the pair in s.Repair is pending, it is applied separately.
-		if err := s.upWithRepair(ctx, db, p); err != nil {
-			return err
-		}
 		_, err := p.Up(ctx)
 		return err
 	})

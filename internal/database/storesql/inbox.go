@@ -1,32 +1,21 @@
 package storesql
 
 // The inbox has a record for each message that a consumer has handled. In this file, a record's "place" is where its
-// message came from: the queue and the message type. An optional migration adds those two columns, so each statement
-// has a form with them (withPlace) and one without.
+// message came from: the queue and the message type.
 
 import "github.com/holdfast-mq/holdfast/store"
 
-// HandledColumns returns the columns that [ScanHandled] reads.
-func HandledColumns(withPlace bool) string {
-	return `consumer, id, replay, at, duplicates, ` + PlaceColumns(withPlace)
-}
+// HandledColumns are the columns that [ScanHandled] reads.
+const HandledColumns = `consumer, id, replay, at, duplicates, ` + PlaceColumns
 
-// PlaceColumns returns the SQL that selects the queue and the type, or two empty strings in their stead.
-func PlaceColumns(withPlace bool) string {
-	if withPlace {
-		return `coalesce(first_queue, ''), coalesce(first_type, '')`
-	}
-	return `'', ''`
-}
+// PlaceColumns selects the queue and the type, which are empty if the record has none.
+const PlaceColumns = `coalesce(first_queue, ''), coalesce(first_type, '')`
 
 // ScanHandled reads a record of the inbox.
 func ScanHandled(row Row) (h store.Handled, err error) {
 	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates, &h.Queue, &h.Type)
 	return h, err
 }
-
-// HasPlace reports whether h has a queue or a type to note.
-func HasPlace(h store.Handled) bool { return h.Queue != "" || h.Type != "" }
 
 // maxPlace is the width of the columns for the queue and the type on MySQL, in bytes.
 const maxPlace = 1024

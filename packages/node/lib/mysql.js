@@ -1,8 +1,8 @@
 "use strict";
 // Calls the procedures of the inbox and the outbox on MySQL and MariaDB. `prefix` begins the names of their objects.
 //
-// The inbox is a table with a record for each handled message, by consumer and id. After an optional migration, a
-// record also notes its message's "place": the columns first_queue and first_type, which the procedure once_from fills.
+// The inbox is a table with a record for each handled message, by consumer and id. A record also notes its
+// message's "place": the columns first_queue and first_type, which the procedure once_from fills.
 // The outbox is a table of messages to publish.
 
 const { randomUUID } = require("./builtins");
@@ -45,31 +45,6 @@ async function callOnce(client, prefix, consumer, id, place) {
 }
 
 /**
- * Resolves to whether the inbox has the column first_queue. It reads no row.
- *
- * If the column exists, first_queue in the subquery means that column, which is NULL in the empty join. Otherwise it
- * means the outer query's column, which is 1. A query of information_schema would begin the snapshot of the program's
- * transaction before that transaction has taken its locks.
- * @type {(client: Client, prefix: string) => Promise<boolean>}
- */
-async function notesPlacesOnMySQL(client, prefix) {
-  const inner = `SELECT first_queue IS NULL FROM (SELECT 1) one LEFT JOIN (SELECT * FROM \`${prefix}_inbox\` LIMIT 0) no_rows ON TRUE`;
-  const answer = await client.query(`SELECT (${inner}) AS result FROM (SELECT 1 AS first_queue) fallback`, []);
-  return ["1", "true"].includes(firstValue(answer) ?? "");
-}
-
-/**
- * Reports whether the error says that places cannot be noted after all. A dump may have restored the columns without
- * the procedure, and a user may have grants on the older objects alone.
- *
- * Each library wraps these errors in its own way, but keeps their text. None of them ends the transaction.
- * @param {unknown} error
- */
-function lacksPlacesOnMySQL(error) {
-  return /once_from does not exist|command denied|Unknown column 'first_/.test(String(error));
-}
-
-/**
  * Resolves to the record's queue and type in hex, with a space between them. It locks the row, because a plain read
  * would fix the transaction's snapshot.
  * @type {(client: Client, prefix: string, consumer: string, id: unknown) => Promise<string | undefined>}
@@ -100,4 +75,4 @@ function newID() {
   return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
-module.exports = { callAdd, callOnce, firstPlaceOnMySQL, lacksPlacesOnMySQL, notesPlacesOnMySQL };
+module.exports = { callAdd, callOnce, firstPlaceOnMySQL };

@@ -2,20 +2,20 @@
 // The inbox and the outbox: calls of their SQL functions on PostgreSQL, or procedures on MySQL, in the program's
 // transaction.
 //
-// The inbox is a table with a record for each handled message, by which `once` recognises duplicates. After an optional
-// migration, a record also notes its message's "place", which is its queue and type, so that an id from two places gets
-// a warning. The outbox is a table of messages that a relay publishes after the commit.
+// The inbox is a table with a record for each handled message, by which `once` recognises duplicates. A record also
+// notes its message's "place", which is its queue and type, so that an id from two places gets a warning. The outbox is
+// a table of messages that a relay publishes after the commit.
 
 const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
 const { guardTransaction, watchRecord } = require("./commits");
-const { callAdd, callOnce, firstPlaceOnMySQL, lacksPlacesOnMySQL, notesPlacesOnMySQL } = require("./mysql");
+const { callAdd, callOnce, firstPlaceOnMySQL } = require("./mysql");
 const { placeOf, warnOfTwoPlaces } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
-const { Park } = require("./verdicts");
+const { Outage, Park } = require("./verdicts");
 
 /** @import * as declared from "../index" */
 /** @import { Client } from "./clients" */
@@ -100,44 +100,24 @@ function outboxArgument([name, value]) {
   return nonTextArgumentTypes[name] ? value : asText(name, value); // the database checks what is not text
 }
 
-// For how long notesPlaces remembers a "no". A running program takes this long to notice the migration.
-const askAgainMs = 60_000;
-
-/** @type {WeakMap<object, Map<string, { notesPlaces: boolean, at: number }>>} see answersOf */
-const answersByDatabase = new WeakMap();
-
-/**
- * Returns the cached answers of notesPlaces for the client's database, by schema.
- * @param {Client} client
- */
-function answersOf({ identity, driver }) {
-  // The key should outlive the transaction. A client with no such object gets a new one, and remembers nothing.
-  const database = identity ?? driver ?? {};
-  const answers = answersByDatabase.get(database) ?? new Map();
-  answersByDatabase.set(database, answers);
-  return answers;
-}
+// The errors of a database that needs holdfast migrate. Each library wraps them in its own way, but keeps their text.
+// PostgreSQL also misses the function for an id of another type, such as a float, which no migration would mend.
+const unmigratedErrors = [
+  /schema "\w+" does not exist/,
+  /\.once\((unknown|text|character varying), (unknown|text|character varying|smallint|integer|bigint|uuid)[,)]/,
+  /_once(_from)? does not exist|Unknown column 'first_/,
+];
 
 /**
- * Resolves to whether the schema can note places, and remembers the answer. Just trying it would not do, because a
- * failing statement would end the program's transaction.
- * @type {(client: Client, schema: string) => Promise<boolean>}
+ * Returns an Outage if error says that the tables are missing or too old, and otherwise error. The package first sees the
+ * database inside a handler, where a plain error would spend the attempts of good messages, and park some of them.
+ * @type {(error: any, schema: string) => unknown}
  */
-async function notesPlaces(client, schema) {
-  const last = answersOf(client).get(schema);
-  if (last?.notesPlaces) return true;
-  if (last && performance.now() - last.at < askAgainMs) return false;
-  const answer = await (client.isMySQL ? notesPlacesOnMySQL(client, checkedIdentifier(schema)) : notesPlacesOnPostgres(client, schema));
-  answersOf(client).set(schema, { notesPlaces: answer, at: performance.now() });
-  return answer;
-}
-
-/** @type {(client: Client, schema: string) => Promise<boolean>} */
-async function notesPlacesOnPostgres(client, schema) {
-  // The migration adds the once with four arguments. If that or the table is missing, the result is NULL, not an error.
-  const mayCall = `has_function_privilege(to_regprocedure('${quoted(schema)}.once(text, text, text, text)'), 'EXECUTE')`;
-  const mayUseColumns = ["SELECT", "INSERT"].map((privilege) => `has_table_privilege(to_regclass('${quoted(schema)}.inbox'), '${privilege}')`);
-  return (await selectValue(client, [mayCall, ...mayUseColumns].join(" AND "), [])) === true;
+function outageIfUnmigrated(error, schema) {
+  const text = `${error}\n${error?.cause}`; // Drizzle has the database's text only in the cause
+  if (!unmigratedErrors.some((pattern) => pattern.test(text))) return error;
+  const advice = `run holdfast migrate, or check that the schema "${schema}" is the right one`;
+  return new Outage(`the inbox's tables are missing or too old: ${advice}`, { cause: error });
 }
 
 /**
@@ -165,25 +145,13 @@ function record(client, schema, consumer, id, place) {
 }
 
 /**
- * Like record, but notes the place if the schema can, and warns if a duplicate's place differs from the first one.
+ * Like record, but warns if a duplicate's place differs from the first one.
  * @type {(client: Client, schema: string, consumer: string, id: unknown, place?: Place) => Promise<unknown>}
  */
 async function recordAndCompare(client, schema, consumer, id, place) {
-  if (!place) return record(client, schema, consumer, id);
-  try {
-    const notedPlace = (await notesPlaces(client, schema)) ? place : undefined;
-    const isNew = await record(client, schema, consumer, id, notedPlace);
-    if (notedPlace && isNew === false) warnOfTwoPlaces(consumer, await firstPlace(client, schema, consumer, id), notedPlace);
-    return isNew;
-  } catch (error) {
-    // A restored dump or missing grants can make notesPlaces wrong. Such an error does not end the transaction.
-    if (client.isMySQL && lacksPlacesOnMySQL(error)) {
-      answersOf(client).set(schema, { notesPlaces: false, at: performance.now() });
-      return record(client, schema, consumer, id);
-    }
-    answersOf(client).delete(schema); // the answer may be out of date, as when an older backup was restored
-    throw error;
-  }
+  const isNew = await record(client, schema, consumer, id, place).catch((error) => Promise.reject(outageIfUnmigrated(error, schema)));
+  if (place && isNew === false) warnOfTwoPlaces(consumer, await firstPlace(client, schema, consumer, id), place);
+  return isNew;
 }
 
 /** @type {typeof declared.once} */

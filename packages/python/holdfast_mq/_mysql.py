@@ -1,12 +1,11 @@
 """Writes the statements for MySQL and MariaDB, and knows which errors end a transaction there.
 
 A statement is SQL with a {name} for each parameter, and the values by name. A record is a row of the inbox table,
-which has the ids of handled messages. After an optional migration, a record also notes its message's "place": the
-columns first_queue and first_type, which the procedure once_from fills.
+which has the ids of handled messages. A record also notes its message's "place": the columns first_queue and
+first_type, which the procedure once_from fills.
 """
 
 import json
-import re
 from base64 import b64encode
 from collections.abc import Mapping
 from typing import Any
@@ -16,10 +15,6 @@ ENDED = "MySQL has ended this transaction, as it does after a deadlock: roll bac
 # The errors that roll back the whole transaction: a deadlock, a full lock table, and a conflict with MariaDB's
 # snapshot.
 _ROLLBACK_CODES = (1213, 1206, 1020)
-
-# The errors of a database that cannot note places. Each library wraps them in its own way, but keeps their text.
-# None of them ends the transaction.
-_LACKS_PLACES = re.compile(r"once_from does not exist|command denied|Unknown column 'first_")
 
 
 def ends_transaction(error: BaseException) -> bool:
@@ -43,26 +38,6 @@ def first_place(table: str, consumer: str | None, message_id: str) -> tuple[str,
     """Returns the query for a record's queue and type. They come in hex, with a space between them."""
     sql, values = find_record(table, consumer, message_id, "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))")
     return f"SELECT ({sql} FOR UPDATE)", values  # a read without a lock would fix the transaction's snapshot
-
-
-def notes_places(prefix: str) -> tuple[str, dict[str, str | None]]:
-    """Returns a query that gives 1 if the inbox has the column first_queue, and otherwise 0. It reads no row.
-
-    If the column exists, first_queue in the subquery means that column, which is NULL in the empty join. Otherwise it
-    means the outer query's column, which is 1. A query of information_schema would begin the snapshot of the
-    program's transaction before that transaction has taken its locks.
-    """
-    inner = f"SELECT first_queue IS NULL FROM (SELECT 1) one LEFT JOIN (SELECT * FROM `{prefix}_inbox` LIMIT 0) no_rows ON TRUE"
-    return f"SELECT ({inner}) FROM (SELECT 1 AS first_queue) fallback", {}
-
-
-def lacks_places(error: BaseException) -> bool:
-    """Reports whether the error says that places cannot be noted after all.
-
-    A dump may have restored the columns without the procedure, and a user may have grants on the older objects
-    alone.
-    """
-    return _LACKS_PLACES.search(str(error)) is not None
 
 
 def _base64(value: str | bytes | None) -> str | None:

@@ -51,10 +51,12 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
 
     consumer is the name under which the ids are kept. Give each queue its own name. If you take the id from the
     body, add the event's type to it. This function warns if one id comes from two queues, or with two types.
+
+    It raises Outage if the database needs holdfast migrate.
     """
     message_id = _inbox_id(message)
     mysql = _clients.is_mysql(transaction)
-    call = InboxCall(transaction, mysql, _checked_identifier(schema), consumer, message_id, place_of(message))
+    call = InboxCall(mysql, _checked_identifier(schema), consumer, message_id, place_of(message))
     if outer := outer_transaction_of(transaction):  # inside atomic_session, the insert bypasses the session
         return outer.record(_record_write(schema, consumer, message), lambda connection: _insert(connection, mysql, call))
     is_new = _insert(transaction, mysql, call)
@@ -74,7 +76,7 @@ async def once_async(transaction: Any, consumer: str, message: Message | str | b
     if outer := outer_transaction_of(transaction):  # inside atomic_session, whose code is not async
         return await run_async(lambda: once(outer.session, consumer, message, schema=schema))
     mysql = await _clients.is_mysql_async(transaction)
-    call = InboxCall(transaction, mysql, _checked_identifier(schema), consumer, message_id, place_of(message))
+    call = InboxCall(mysql, _checked_identifier(schema), consumer, message_id, place_of(message))
     is_new = await _insert_async(transaction, call)
     if is_new and _clients.is_sqlalchemy(transaction):
         _sqlalchemy.follow_record(await _sqlalchemy.connection_of_async(transaction), _record_write(schema, consumer, message))
@@ -105,37 +107,27 @@ async def add_to_outbox_async(transaction: Any, destination: str, key: str, body
 def _insert(transaction: Any, mysql: bool, call: InboxCall) -> bool:
     """Inserts the record, and returns True if it is new.
 
-    If the schema has the optional columns for it, the record notes the message's place: its queue and type. A
-    duplicate from another place gets a warning.
+    The record notes the message's place: its queue and type. A duplicate from another place gets a warning.
     """
     try:
-        if migration_query := call.migration_query():
-            call.note_migration(_clients.select(transaction, migration_query))
         is_new = _is_new(_write(transaction, mysql, call.record()))
-        lookup = None if is_new else call.first_place_query()
-        if lookup:
-            call.compare_places(_clients.select(transaction, lookup))
     except Exception as error:
-        # falls_back is true if MySQL cannot note the place after all. The second call of record leaves it out.
-        if not call.falls_back(error):
-            raise
-        return _is_new(_write(transaction, mysql, call.record()))
+        call.raise_if_unmigrated(error)
+        raise
+    if not is_new and (lookup := call.first_place_query()):
+        call.compare_places(_clients.select(transaction, lookup))
     return is_new
 
 
 async def _insert_async(transaction: Any, call: InboxCall) -> bool:
     """Like _insert, for async connections."""
     try:
-        if migration_query := call.migration_query():
-            call.note_migration(await _clients.select_async(transaction, migration_query))
         is_new = _is_new(await _write_async(transaction, call.record()))
-        lookup = None if is_new else call.first_place_query()
-        if lookup:
-            call.compare_places(await _clients.select_async(transaction, lookup))
     except Exception as error:
-        if not call.falls_back(error):
-            raise
-        return _is_new(await _write_async(transaction, call.record()))
+        call.raise_if_unmigrated(error)
+        raise
+    if not is_new and (lookup := call.first_place_query()):
+        call.compare_places(await _clients.select_async(transaction, lookup))
     return is_new
 
 

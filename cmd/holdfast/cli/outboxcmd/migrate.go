@@ -1,7 +1,6 @@
 package outboxcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +72,7 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	var oldServer schema.OldServer
 	// The MySQL store reports an unsupported server version through a callback in the context.
 	ctx = schema.ReportOldServer(ctx, func(old schema.OldServer) { oldServer = old })
-	pending, err := f.migrateAndCheck(ctx, s)
+	err := f.migrateAndCheck(ctx, s)
 	// On an old MariaDB, the procedure with which other languages add rows fails, but relays and Go services work. So a
 	// server that lacks a feature (Fails) is by itself an error only with --check.
 	if oldServer.Fails && f.check {
@@ -85,53 +84,18 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	if err != nil {
 		return err
 	}
-	if pending.migrations != "" || pending.skipped != nil {
-		return pending.report(r)
-	}
 	r.Notef("the tables are as this version expects: those of the outbox and the inbox. For the failure store, see holdfast store migrate")
 	return nil
 }
 
-// pendingMigrations are the optional migrations that the tables lack. This version works without them.
-type pendingMigrations struct {
-	migrations string // such as "migration 8"; empty if the tables have the latest version
-	skipped    error  // why this command could not apply them; nil with --check
-}
-
-// migrateAndCheck migrates, unless --check is given, and then checks the tables. A missing optional migration is no
-// error for either step, so they report it through callbacks in the context.
-func (f *migrateFlags) migrateAndCheck(ctx context.Context, s app.Store) (pending pendingMigrations, err error) {
-	ctx = schema.ReportSkipped(ctx, func(why error) { pending.skipped = why })
+// migrateAndCheck migrates, unless --check is given, and then checks the tables.
+func (f *migrateFlags) migrateAndCheck(ctx context.Context, s app.Store) error {
 	if !f.check {
 		if err := s.Migrate(ctx); err != nil {
-			return pending, err
+			return err
 		}
 	}
-	ctx = schema.ReportPending(ctx, func(version, latest int64) {
-		pending.migrations = fmt.Sprintf("migrations %d to %d", version+1, latest)
-		if version+1 == latest {
-			pending.migrations = fmt.Sprint("migration ", latest)
-		}
-	})
-	err = s.Check(ctx)
-	return pending, err
-}
-
-// report warns of the missing migrations. It fails if they were skipped for a reason such as a lock, but not if the
-// database has refused them: deploys run this command with roles that may not change the tables, and must go on.
-func (p pendingMigrations) report(r *cmdutil.Runtime) error {
-	what := "the optional " + cmp.Or(p.migrations, "part of the migrations")
-	switch {
-	case p.skipped == nil:
-		r.Warnf("the tables lack %s: run holdfast migrate as the tables' owner", what)
-	case errors.Is(p.skipped, store.ErrRefused):
-		r.Warnf("skipped %s, because %v", what, p.skipped)
-	default:
-		return fmt.Errorf("skipped %s, because %w", what, p.skipped)
-	}
-	r.Notef("this version works with the tables, but they are not up to date. Until they are, the inbox may not warn of " +
-		"one id from two places, and calls from other languages or from older producers may fail")
-	return nil
+	return s.Check(ctx)
 }
 
 // dropTables says what would be lost, asks, and removes the tables.
@@ -178,7 +142,9 @@ func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 }
 
 func countUnpublished(ctx context.Context, s store.Outbox) (int, error) {
-	if err := s.Check(ctx); err != nil {
+	err := s.Check(ctx)
+	mayHaveRows := errors.Is(err, store.ErrSchema) && !errors.Is(err, schema.ErrAbsent) // such as tables of an older version
+	if err != nil && !mayHaveRows {
 		return 0, err
 	}
 	status, err := s.Status(ctx)

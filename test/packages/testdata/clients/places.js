@@ -1,9 +1,8 @@
-// Gives one id to two queues through each client, and then to two types. The first argument says whether the inbox must warn.
+// Gives one id to two queues through each client, and then to two types.
 const assert = require("node:assert/strict");
 const { App, once } = require("holdfast-mq");
 const { clients, connect } = require("./clients");
 
-const warns = process.argv[2] === "warns";
 let warnings = [];
 const newApp = () => new App({ logger: { error: console.error, warn: (text) => warnings.push(text) } });
 
@@ -11,7 +10,7 @@ async function deliver(app, queue, id, fields, warning) {
   warnings = [];
   const { error } = await app.test(queue, { id }, { id: `order-${id}`, ...fields });
   if (error) throw error;
-  assert.deepEqual(warnings.map((text) => text.includes(warning)), warns && warning ? [true] : [], `${queue}: ${warnings}`);
+  assert.deepEqual(warnings.map((text) => text.includes(warning)), warning ? [true] : [], `${queue}: ${warnings}`);
 }
 
 async function use(name, client, id) {
@@ -69,7 +68,7 @@ async function readAfterOnce() {
 }
 
 async function main() {
-  for (const [i, name] of process.argv.slice(3).entries()) {
+  for (const [i, name] of process.argv.slice(2).entries()) {
     console.log(name);
     await use(name, await clients[name](), i + 1);
   }

@@ -1,4 +1,4 @@
-"""Gives one id to two queues through each client, and then to two types. The first argument says whether the inbox must warn."""
+"""Gives one id to two queues through each client, and then to two types."""
 
 import inspect
 import logging
@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from clients import CLIENTS, connect
 from holdfast_mq import App, Message, once
 
-WARNS = sys.argv[1] == "warns"
 PAY = "INSERT INTO payments (order_id) VALUES ({})"
 warnings = []
 
@@ -33,7 +32,7 @@ def deliver(app, queue, order_id, warning="", **fields):
     result = app.test(queue, {"id": order_id}, **{"id": f"order-{order_id}", **fields})
     if result.error:
         raise result.error
-    assert [warning in text for text in warnings] == ([True] if WARNS and warning else []), (queue, fields, warnings)
+    assert [warning in text for text in warnings] == ([True] if warning else []), (queue, fields, warnings)
 
 
 def use(name, client, order_id):
@@ -106,7 +105,7 @@ def read_after_once():
     db.commit()
 
 
-for order_id, name in enumerate(sys.argv[2:], 1):
+for order_id, name in enumerate(sys.argv[1:], 1):
     print(name, flush=True)
     use(name, CLIENTS[name](), order_id)
 use_ids_from_the_body()

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -30,6 +31,7 @@ func httpErrorf(status int, format string, args ...any) error {
 var statusBySentinel = map[error]int{
 	failures.ErrInvalid: http.StatusBadRequest, failures.ErrNotFound: http.StatusNotFound, failures.ErrConflict: http.StatusConflict,
 	failures.ErrOutside: http.StatusForbidden, failures.ErrNoStore: http.StatusServiceUnavailable,
+	failuredb.ErrNotMigrated: http.StatusServiceUnavailable,
 }
 
 // httpErrorOf decides what the user gets for an error. The text of an unexpected one stays in the log.

@@ -153,13 +153,15 @@ func (s *hidingSite) replay() {
 	}
 }
 
-// setPolicyAsOlderRelease leaves the store as a release does that masks no errors.
+// setPolicyAsOlderRelease migrates a store that a release has left which masks no errors.
 func (s *hidingSite) setPolicyAsOlderRelease() {
 	s.must(s.store.SetPolicy(s.Context(), hidePolicy, tester))
 	s.must(s.db.FailureTables().Write(s.Context(), "test", "test", func(tx sqldb.Tx) error {
 		tx.Exec(`DELETE FROM {counters} WHERE name IN ('reread_to', 'indexed', 'indexed_hidings', 'unmasked_plans', 'keeps_groups')`)
+		tx.Exec(`UPDATE {counters} SET n = 1 WHERE name = 'version'`)
 		return nil
 	}))
+	s.must(s.store.Migrate(s.Context()))
 }
 
 func (s *hidingSite) request(h http.Handler, method, path string, form url.Values) (status int, text string) {

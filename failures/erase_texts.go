@@ -56,10 +56,6 @@ func (e *eraser) scrubTexts(t *tx) error {
 		notes.where += " AND " + failuredb.ScrubWithGroup.Condition()
 		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, matcher))
 		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, matcher))
-		// A backup has the fields of a plan that an older server would drop.
-		backups := rows("{settings}", "name = ANY($1)", planBackupKeys(e.related.plans))
-		backups.where += " AND " + failuredb.ScrubWithPlan.Condition()
-		e.scrubColumn(t, backups, "value", recordScrubber[planBackup](t, matcher))
 		audit := rows("{audit}", "group_id = ANY($1) OR plan_id = ANY($2) OR message = ANY($3)", e.related.groups, e.related.plans, e.Messages)
 		e.scrubColumn(t, audit, "why", matcher.Scrub)
 		e.scrubColumn(t, audit, "detail", matcher.Scrub)

@@ -77,7 +77,7 @@ func maskTitles(t *tx, groups []Group) {
 		return
 	}
 	hide := loadPolicy(t).Hide
-	if t.mayBeUnmasked() { // the stored titles may lack the current masking, until a server has read the messages again
+	if t.rereading() { // the stored titles may lack the current masking, until a server has read the messages again
 		for i := range groups {
 			groups[i].maskUntilReread(t, hide)
 		}

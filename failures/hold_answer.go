@@ -24,7 +24,7 @@ func (s *planScheduler) offerHoldReads(t *tx, staying bool) {
 	if !staying {
 		ttl = 0
 	}
-	if len(brokerNames) > 0 && t.HasHeldItems() { // the tables are new enough for plans with held messages
+	if len(brokerNames) > 0 {
 		saveMemo(t, memoHoldReader, s.serverName, t.EncodeRecord(brokerNames), ttl)
 		t.SetCounter(counterHoldsReadAt, microsOf(t.Now))
 	}

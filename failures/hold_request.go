@@ -112,7 +112,7 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 			answer.leaveOut(count, "a plan does not change or redirect them")
 		case reader == "":
 			if count > 0 {
-				answer.leaveOutAsMissed(count, survey.whyNoReader)
+				answer.leaveOutAsMissed(count, whyNoHoldReader)
 			}
 		default:
 			byReader[reader] = append(byReader[reader], in)

@@ -16,8 +16,6 @@ import (
 type holdSurvey struct {
 	counts  map[Source]int64  // the queues to ask about, each with a server's last count of its held messages, or 0
 	readers map[string]string // the name of a server, by the broker whose holds it offers to read
-
-	whyNoReader string // what to tell a person about a broker that has none
 }
 
 // surveyHolds finds the queues whose holds may have messages of a filter. The servers count held messages, but those
@@ -39,7 +37,7 @@ func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey,
 		return survey, err
 	}
 	err = db.read(ctx, "looking for holds", func(t *tx) error {
-		survey = holdSurvey{counts: map[Source]int64{}, readers: loadHoldReaders(t), whyNoReader: whyNoHoldReader(t)}
+		survey = holdSurvey{counts: map[Source]int64{}, readers: loadHoldReaders(t)}
 		search, err := newHeldSearch(t, f)
 		if err != nil {
 			return err
@@ -111,12 +109,7 @@ func loadHoldReaders(t *tx) map[string]string {
 
 // whyNoHoldReader says why no server offers to read the held messages of a broker. A server renews its offer with a
 // write, so the offer also lapses while the database is read-only.
-func whyNoHoldReader(t *tx) string {
-	if !t.HasHeldItems() {
-		return "the store's tables are too old for held messages: run holdfast store migrate"
-	}
-	return "only holdfast serve can read them, and none has offered to: check that it runs, can write to the database, and is up to date"
-}
+const whyNoHoldReader = "only holdfast serve can read them, and none has offered to: check that it runs, and can write to the database"
 
 // answersForFailedRead returns the answers for holds that a server has failed to read.
 func (s holdSurvey) answersForFailedRead(sources []Source, why error) (all []holdAnswer) {

@@ -91,7 +91,7 @@ func (g *Group) wasEmptiedUnnoticed() bool {
 }
 
 // incidentEventID returns the id of the event that announces this kind of incident: KIND/GROUP, then the time for
-// "back", and then the team. The form must stay, because servers of earlier releases share the record of what was sent.
+// "back", and then the team. The form must stay, because the stored record of what was sent has these ids.
 func (g *Group) incidentEventID(kind string) string {
 	event := kind + "/" + g.ID
 	if kind == incident.Back {

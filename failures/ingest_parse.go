@@ -76,14 +76,11 @@ type parsedBatch struct {
 var postingsPool = sync.Pool{New: func() any { return new(searchindex.Postings) }}
 
 // parseBatch reads and indexes the next batch. The two counters are as in [groupBatches]. If the previous batch is not
-// saved yet, after is its last number, and otherwise 0. parseBatch returns nil if no message is left. If an older
-// release has grouped messages, it also has the index rebuilt.
+// saved yet, after is its last number, and otherwise 0. parseBatch returns nil if no message is left.
 func parseBatch(ctx context.Context, db database, cursorCounter, endCounter string, after int64) (b *parsedBatch, err error) {
 	var messages []storedMessage
 	var rules redact.Rules
-	var needsReindex bool
 	err = db.read(ctx, "reading messages", func(t *tx) error {
-		needsReindex = t.indexedByOlderRelease()
 		after = max(after, t.Counters[cursorCounter])
 		if seqs := seqRange(after, t.Counters[endCounter]); len(seqs) > 0 {
 			var rest []int64
@@ -94,9 +91,6 @@ func parseBatch(ctx context.Context, db database, cursorCounter, endCounter stri
 		}
 		return nil
 	})
-	if err == nil && needsReindex {
-		err = reindexAfterUpgrade(ctx, db)
-	}
 	if err != nil || b == nil {
 		return nil, err
 	}
@@ -122,10 +116,6 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursorCounter strin
 		switch {
 		case cursorCounter == counterGrouped: // new messages
 			groupMessages(t, b.messages)
-			// If this counter is behind, it must stay behind, because that is how [tx.indexedByOlderRelease] knows.
-			if t.Counters[counterIndexed] == b.after {
-				t.SetCounter(counterIndexed, b.upTo)
-			}
 		case t.Counters[counterRereadKeepsGroups] == 1: // a reread that moves no message to another group
 			renewFacts(t, b.messages)
 		default: // a full reread

@@ -30,37 +30,14 @@ func startReindex(t *tx) {
 	}
 	t.SetCounter(counterReread, 0)
 	t.SetCounter(counterRereadTo, t.Counters[counterGrouped])
-	t.SetCounter(counterIndexed, t.Counters[counterGrouped])
-	t.SetCounter(counterIndexedHideChanges, t.Counters[counterHideChanges])
 	t.SetCounter(counterUnmaskedPlans, t.Counters["plans"]) // the id of the newest plan
 }
 
-func reindexAfterUpgrade(ctx context.Context, db database) error {
-	return db.write(ctx, "starting to index again", func(t *tx) error {
-		if t.indexedByOlderRelease() {
-			startReindex(t)
-		}
-		return nil
-	})
-}
-
-// These counters track whether the search index and the stored errors are masked by the present rules. This release
-// keeps each of the first two equal to another counter, but an older release advances only that other one. So a
-// difference shows that an older release has been at work, before an upgrade or after a rollback.
 const (
-	counterIndexed            = "indexed"         // follows counterGrouped
-	counterIndexedHideChanges = "indexed_hidings" // follows counterHideChanges
-	counterRereadKeepsGroups  = "keeps_groups"    // 1 if the reread is only a reindex: see [startReindex]
-	counterUnmaskedPlans      = "unmasked_plans"  // the last plan whose notes may have hidden values
+	counterRereadKeepsGroups = "keeps_groups"   // 1 if the reread is only a reindex: see [startReindex]
+	counterUnmaskedPlans     = "unmasked_plans" // the last plan whose notes may have hidden values
 )
 
-// indexedByOlderRelease reports whether an older release has grouped messages, or changed what is hidden. The index may
-// then have hidden values, or lack words of bodies that Holdfast now decodes.
-func (t *tx) indexedByOlderRelease() bool {
-	return t.Counters[counterIndexed] != t.Counters[counterGrouped] || t.Counters[counterIndexedHideChanges] != t.Counters[counterHideChanges]
-}
-
+// rereading reports whether a reread is under way. Readers must then distrust the index, and the errors that are stored
+// beside the messages.
 func (t *tx) rereading() bool { return t.Counters[counterReread] < t.Counters[counterRereadTo] }
-
-// mayBeUnmasked reports whether readers must distrust the index, and the errors that are stored beside the messages.
-func (t *tx) mayBeUnmasked() bool { return t.rereading() || t.indexedByOlderRelease() }

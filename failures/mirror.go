@@ -25,11 +25,10 @@ func (t *tx) mirrored() bool { return t.Counters[counterMirror] != 0 }
 
 // MirrorConfig says which queues a [Mirror] copies.
 type MirrorConfig struct {
-	// Broker is the broker's name. Rules and Limits work as in [Broker].
+	// Broker is the broker's name. Rules works as in [Broker].
 	Broker string
 	Driver broker.Sifter
 	Rules  func(ctx context.Context, queue string) QueueRules
-	Limits func(ctx context.Context, queue string) []string
 
 	// Find lists the queues. Each refresh calls it again.
 	Find func(context.Context) ([]MirrorSource, error)
@@ -109,7 +108,7 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 	}
 	config := ServerConfig{Policy: brokers[0].Policy, Logger: brokers[0].Logger}
 	for _, c := range brokers {
-		config.Brokers = append(config.Brokers, Broker{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Rules: c.Rules, Limits: c.Limits})
+		config.Brokers = append(config.Brokers, Broker{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Rules: c.Rules})
 	}
 	server, err := NewServer(s, config)
 	if err != nil {

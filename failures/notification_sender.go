@@ -31,11 +31,10 @@ const (
 
 // notificationRecord is what all servers know about one receiver. It is stored as JSON.
 type notificationRecord struct {
-	// Sent says when the alarms about groups, plans and the like were sent in the last day, by the id of their event.
-	// Servers of an earlier release know no list of incidents, and go by this instead.
-	Sent    map[string]time.Time
-	NextAt  time.Time // no server sends a digest before this time
-	Failure string    `json:",omitempty"` // why the last delivery has failed
+	// Sent says when an earlier release has sent an alarm, by the id of its event. Each entry is kept for a day.
+	Sent    map[string]time.Time `json:",omitempty"`
+	NextAt  time.Time            // no server sends a digest before this time
+	Failure string               `json:",omitempty"` // why the last delivery has failed
 }
 
 // notificationSender announces incidents to one receiver, once for all servers of a store.
@@ -64,8 +63,9 @@ func (s *notificationSender) concerns(e *incident.Entry) bool {
 // subscribe adds the receiver to the open incidents that concern it, by an entry in Told, where an incident records
 // what each receiver has been sent.
 //
-// A server of an earlier release notes its alarms only in record. subscribe copies such a note into Told, so that the
-// alarm is not sent twice. It makes an exception while the list still has an ended incident with the same key.
+// Releases up to 0.0.3 had no incidents, and noted their alarms only in record. subscribe copies such a note into Told,
+// so that the alarm is not sent twice. It makes an exception while the list still has an ended incident with the same
+// key.
 func (s *notificationSender) subscribe(list *incident.List, record notificationRecord) {
 	for key, e := range list.Open {
 		told := e.Told[s.key]
@@ -106,9 +106,6 @@ func (s *notificationSender) update(ctx context.Context, change func(*incident.L
 	return s.watcher.db.write(ctx, "recording notifications", func(t *tx) error {
 		state := loadIncidents(t)
 		record := loadSettings[notificationRecord](t, s.key)[s.key]
-		if record.Sent == nil {
-			record.Sent = map[string]time.Time{}
-		}
 		change(&state.List, &record, s.watcher.clock(t))
 		t.SaveSetting(s.key, record)
 		state.save(t)
@@ -181,10 +178,6 @@ func (s *notificationSender) recordSent(ctx context.Context, sent []announcement
 				delete(record.Sent, e.Told[s.key].Event) // the incident's previous event, which this one replaces
 				e.Tell(s.key, a.Told)
 				e.NoteNamed(titles[a.ID]) // the incident remembers the errors that its notifications have named
-			}
-			isAlarmFromStore := !a.Told.Over && !a.entry.OfQueue() && a.entry.Kind != incident.WebhookFailing
-			if isAlarmFromStore { // so that a server of an earlier release does not send it too
-				record.Sent[a.Told.Event] = now
 			}
 		}
 	})

@@ -134,7 +134,6 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	if completed != nil {
 		e.settle(t, p, completed)
 	}
-	p.held().leaveIfScheduled(t)
 	p.advanceStage(t)
 	if !p.Stage.Active() {
 		e.cancelPublishing()

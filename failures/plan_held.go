@@ -218,14 +218,6 @@ func (p heldView) leaveToConsumer(t *tx) {
 	}
 }
 
-// leaveIfScheduled calls leaveToConsumer for a plan that goes on by itself. Scheduling a plan normally does that, but
-// not in an older release of Holdfast, which does not know held messages.
-func (p heldView) leaveIfScheduled(t *tx) {
-	if p.Retry != nil || p.Release != "" { // it keeps trying, or a new release of the consumers has started it
-		p.leaveToConsumer(t)
-	}
-}
-
 // checkSchedule refuses to schedule a plan that would have nothing to send after leaveToConsumer.
 func (p heldView) checkSchedule() error {
 	if p.Held.ToGo > 0 && p.reachedAllStored() {
@@ -242,27 +234,8 @@ func (p heldView) logSent(t *tx) {
 	}
 }
 
-// recount rebuilds the counts of held messages from the items, after a server of an older release has saved the plan
-// without them. That server has kept the counts that held and stored messages share, such as Fates.
-func (p heldView) recount(t *tx) {
-	var state string
-	var n int64
-	t.Each(`SELECT state, count(*) FROM {held_items} WHERE plan_id = $1 GROUP BY state`, sqlArgs{p.ID}, sqlArgs{&state, &n}, func() {
-		p.Held.Total += n
-		switch State(state) {
-		case Waiting, heldGone, heldLeft:
-			p.addToCount(State(state), n)
-		case FailedAgain:
-			p.HeldFailedAgain = n
-		}
-	})
-}
-
 // expireHeldItems gives the state [NoNews] to the held items whose outcomes are overdue.
 func expireHeldItems(t *tx) {
-	if !t.HasHeldItems() {
-		return
-	}
 	const overdue = `state = ANY($2) AND changed_at < $3`
 	states := stateNames([]State{Sent, Retrying})
 	before := microsOf(t.Now.Add(-outcomeTimeout))
@@ -275,10 +248,8 @@ func expireHeldItems(t *tx) {
 // pruneHeldItems removes the held items of closed plans after the policy's KeepClosed. The plans keep their counts.
 func pruneHeldItems(ctx context.Context, db database) error {
 	return db.write(ctx, "removing the held messages of old plans", func(t *tx) error {
-		if t.HasHeldItems() {
-			t.Exec(`DELETE FROM {held_items} WHERE changed_at < $1 AND plan_id NOT IN (SELECT id FROM {plans} WHERE open)`,
-				microsOf(t.Now.Add(-loadPolicy(t).KeepClosed)))
-		}
+		t.Exec(`DELETE FROM {held_items} WHERE changed_at < $1 AND plan_id NOT IN (SELECT id FROM {plans} WHERE open)`,
+			microsOf(t.Now.Add(-loadPolicy(t).KeepClosed)))
 		return nil
 	})
 }

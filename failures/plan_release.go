@@ -128,7 +128,6 @@ func (p retrySchedule) startIfReleased(t *tx) {
 		p.Note = "needs the result of its last trial"
 		return
 	}
-	p.retryAfterEachRelease(t) // an older release of Holdfast may have scheduled it without a Retry
 	slices.Sort(newReleases)
 	p.AwaitsRelease = false
 	p.Release = sanitize(strings.Join(slices.Compact(newReleases), ", "), maxName)

@@ -58,7 +58,7 @@ func (s *Sighting) target(name string) queues.Target {
 	if s.At.IsZero() || s.pollFailed() {
 		return queues.Target{Name: name, Ready: -1, Consumers: -1}
 	}
-	return queues.Target{Name: name, Ready: s.Ready, Consumers: s.Consumers, Detour: s.Detour, Rules: s.rules()}
+	return queues.Target{Name: name, Ready: s.Ready, Consumers: s.Consumers, Detour: s.Detour, Rules: s.Rules}
 }
 
 // Risks returns the risks of a replay, as far as a server has polled its queues, the gravest first. The plan must come
@@ -93,6 +93,19 @@ func (ps Plans) AcceptRisks(ctx context.Context, id int64, codes []string, by Ac
 				p.Approver = "" // the approval was for a plan without this risk
 				by.audit(t, Event{Action: "risk accepted", Plan: id, Detail: code})
 			}
+		}
+		return nil
+	})
+}
+
+// AcceptOverflow records that a person knows that a replay may push live messages out of a full queue.
+// [Plans.AcceptRisks] does that for any risk.
+func (ps Plans) AcceptOverflow(ctx context.Context, id int64, by Act) error {
+	// "start" is the verb for the error if the plan is in another stage.
+	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *planRecord) error {
+		if !p.OverflowKnown {
+			p.OverflowKnown = true
+			by.audit(t, Event{Action: "length limit accepted", Plan: id})
 		}
 		return nil
 	})
@@ -146,9 +159,8 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 			case overflows && !overflowAccepted:
 				reasons = append(reasons, risk.String())
 				// At the level Ask, the risk only needs a person's confirmation, as for a plan with a rate. A server
-				// cannot ask. So it stops the plan once, and takes the next start as the answer. stopsOnce asks for the
-				// same if the limit comes from [Broker].Limits.
-				if risk.Level == queues.Ask || target.Seen.stopsOnce() {
+				// cannot ask. So it stops the plan once, and takes the next start as the answer.
+				if risk.Level == queues.Ask {
 					p.OverflowKnown = true
 				}
 			case !overflows && risk.Level == queues.Refuse:
@@ -164,7 +176,7 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 // leftToSend returns how many messages the ith target has yet to get, if that queue drops messages when it is full. It
 // may then also correct target.Bytes. For other queues it does not count, and returns the target's total.
 func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
-	rules := target.Seen.rules()
+	rules := target.Seen.Rules
 	if !rules.DropsOldest() {
 		return target.Count
 	}

@@ -32,11 +32,8 @@ type Sighting struct {
 	Detour     bool          `json:"detour,omitempty"`
 	Redelivers time.Duration `json:"redelivers_ns,omitempty"`
 
-	// Rules are the broker's rules that may drop or refuse copies. Limits has them as sentences. If Typed is false, the
-	// poll was made by an older release or with [Broker].Limits, and only Limits is complete.
-	Rules  QueueRules `json:"rules,omitzero"`
-	Typed  bool       `json:"typed,omitempty"`
-	Limits []string   `json:"limits,omitempty"`
+	// Rules are the broker's rules that may drop or refuse copies.
+	Rules QueueRules `json:"rules,omitzero"`
 
 	// Release is the release that a consumer of the queue ran at ReleaseAt, according to its receipt.
 	Release   string    `json:"release,omitempty"`
@@ -139,24 +136,16 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, lastPoll time.Time) bool 
 func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {
 	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
-	rules := b.Rules
-	// A broker may have only the older function Limits, which addSentences calls below. With nil for rules, Gather would
-	// wrongly report the limits as unknown.
-	if rules == nil && b.Limits != nil {
-		rules = func(context.Context, string) QueueRules { return QueueRules{} }
-	}
-	facts, err := queues.Gather(ctx, b.unwrapped(), rules, queue)
+	facts, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
 	if err != nil {
 		return Sighting{Trouble: sanitize(err.Error(), maxLine)}, err
 	}
-	seen := Sighting{
+	return Sighting{
 		Trouble:    sanitize(facts.Unread, maxLine),
 		Consumers:  facts.Consumers,
 		Ready:      facts.Ready,
 		Detour:     facts.Detour,
 		Redelivers: facts.Redelivers,
 		Rules:      facts.Rules,
-	}
-	seen.addSentences(ctx, b, queue)
-	return seen, nil
+	}, nil
 }

@@ -114,9 +114,7 @@ func (f *nameFinder) dueNames(t *tx) (due []string) {
 			names = append(names, known.Queue)
 		}
 	}
-	if t.HasSourceQueues() {
-		names = append(names, queryColumn[string](t, `SELECT queue FROM {source_states} WHERE broker = $1`, f.broker)...)
-	}
+	names = append(names, queryColumn[string](t, `SELECT queue FROM {source_states} WHERE broker = $1`, f.broker)...)
 	names = append(names, queryColumn[string](t, `SELECT queue FROM {places} WHERE broker = $1`, f.broker)...)
 	for _, name := range names {
 		isDue := name != "" && time.Now().After(f.askAgainAt[name])

@@ -102,7 +102,7 @@ func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
 	for i := range all {
 		all[i].Error = textfmt.WithoutCredentials(all[i].Error) // an older release has left them in
 	}
-	if len(all) == 0 || !t.mayBeUnmasked() { // the stored errors follow the present rules
+	if len(all) == 0 || !t.rereading() { // the stored errors follow the present rules
 		return all
 	}
 	rules := loadPolicy(t).Hide.rules()

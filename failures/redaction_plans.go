@@ -83,7 +83,7 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 // mayHaveUnmaskedNotes reports whether a plan may be older than the rules for hiding. The errors that it has recorded
 // are then masked when they are read, because the audit log, which has some of them, cannot be rewritten.
 func (t *tx) mayHaveUnmaskedNotes(plan int64) bool {
-	return plan <= t.Counters[counterUnmaskedPlans] || t.indexedByOlderRelease()
+	return plan <= t.Counters[counterUnmaskedPlans]
 }
 
 // maskTrialError masks the error with which a copy has failed in a plan's trial, the first few messages that it sends.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -33,13 +34,14 @@ type Rescued struct {
 
 // Rescue recovers the waiting messages with a number above after from a damaged database. It calls keep for each,
 // oldest first, with the name of its broker. The Position of a message is its number minus one. Rescue skips the
-// damaged parts, needs no groups, and writes nothing, not even to the audit log.
+// damaged parts, needs no groups, and writes nothing, not even to the audit log. It also works before [Store.Migrate],
+// which refuses a damaged file.
 func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName string, m *broker.Stored) error) (Rescued, error) {
 	if !s.Whole() { // this view has only some queues
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
 	}
 	r := &rescuer{db: s.db, keep: keep, brokerNames: map[int64]string{}}
-	err := s.db.read(ctx, "counting messages", func(t *tx) error {
+	err := s.db.ReadBeforeMigration(ctx, "counting messages", func(t *failuredb.Tx) error {
 		r.counters = t.Counters
 		return nil
 	})
@@ -79,9 +81,8 @@ type rescuer struct {
 
 // tryRead runs a read, and reports damage apart from other errors.
 func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, err error) {
-	err = r.db.read(ctx, "rescuing messages", func(t *tx) error {
-		t.rescuing = true
-		read(t)
+	err = r.db.ReadBeforeMigration(ctx, "rescuing messages", func(t *failuredb.Tx) error {
+		read(&tx{Tx: t, rescuing: true})
 		return nil
 	})
 	// A garbled value that does not fit its column gives an error of none of the database's classes.

@@ -15,12 +15,12 @@ import (
 // stopped plans and ended sessions. A restore is either certain, or only suspected because a crash looks the same.
 // [restoreDetector] notices both.
 
-// These are kept as counters, because a store that has not been migrated needs them too. Times are in microseconds.
+// The counters about restores. Times are in microseconds.
 const (
 	counterRestoredAt   = "restored_at"   // when the latest restore was noticed; 0 once a person has dismissed it
 	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had; 0 if it is not known
 	counterSuspectedAt  = "suspected_at"  // equals restored_at if the restore is only suspected
-	counterStorage      = "storage"       // a checksum of the [storageIdentity]
+	counterStorage      = "storage"       // a checksum of the storage's identity: see [saveIdentity]
 	counterOnlyWatches  = "only_watches"  // 1 if the last server to start leaves messages on the broker: see [Server.NewMirror]
 )
 
@@ -33,12 +33,8 @@ func (s *Store) DeclareRestore(ctx context.Context, by Act) error {
 	if !s.Whole() {
 		return errorf(ErrOutside, "to declare a restore, you need all queues")
 	}
-	identity, err := identifyStorage(ctx, s.db)
-	if err != nil {
-		return err
-	}
 	return by.transact(ctx, s.db, "declaring a restore", func(t *tx) error {
-		identity.save(t)                                // or the next server would record this restore again
+		saveIdentity(t, s.db)                           // or the next server would record this restore again
 		from := t.Counters[counterServedAt]             // the last heartbeat of any server, which dates the backup
 		if t.Now.Sub(timeOf(from)) < heartbeatTimeout { // a server is running, so that heartbeat is not the backup's
 			from = 0

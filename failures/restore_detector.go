@@ -14,7 +14,7 @@ const survivorWait = periodic.MaxRetryDelay + heartbeatInterval
 
 // restoreDetector notices that the store has gone back in time, as after a restore from a backup. restore.go has what
 // follows. There are three signs:
-//   - The tables or the file are a copy: see [storageIdentity].
+//   - The tables or the file are a copy: see [saveIdentity].
 //   - At a server's start, the last heartbeat is old, and no clean stop has followed it. A backup of a store in use
 //     looks like that, but so does a crash, so this only raises a suspicion.
 //   - While a server runs, commits that it has seen vanish: see [failuredb.DB.WatchCommits].
@@ -27,6 +27,9 @@ type restoreDetector struct {
 // wait for its database.
 func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 	d.db.WatchCommits(func(t *failuredb.Tx, loss failuredb.Loss) { recordLoss(&tx{Tx: t}, loss) })
+	if err := d.db.Standbys.Refresh(ctx); err != nil { // a suspicion depends on the timeline
+		return err
+	}
 	onCopy := func(t *tx) {
 		recordRestore(t, t.Counters[counterServedAt], systemActf("the tables or the file are a copy"))
 	}
@@ -65,14 +68,11 @@ func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why
 	}
 	timeline := d.db.Standbys.Timeline() // PostgreSQL raises this number at each failover
 	var last failuredb.Server            // the latest heartbeat that no stop has followed
-	for id, s := range t.Servers() {
+	for _, s := range t.Servers() {
 		if mayHaveLostCommits(t, s, timeline) {
-			return s.At, failoverReason(s)
+			return s.At, whyFailover
 		}
-		// A server of an older release does not remove its record when it stops. It only writes counterServedAt once
-		// more.
-		mayHaveStopped := id == failuredb.OlderServer && t.OlderServerWroteLast()
-		if s.At.After(last.At) && !mayHaveStopped {
+		if s.At.After(last.At) {
 			last = s
 		}
 	}
@@ -122,20 +122,16 @@ func (d *restoreDetector) awaitSurvivingServer(ctx context.Context, began time.T
 	}
 }
 
-// acceptStorage stores the present [storageIdentity], so that a change of it, as by a rewrite of the tables, is not
+// acceptStorage stores the storage's present identity, so that a change of it, as by a rewrite of the tables, is not
 // taken for a restore at the next start. A running server may do that, because it would have noticed any lost commit.
 func (d *restoreDetector) acceptStorage(ctx context.Context) error {
 	return d.compareStorage(ctx, func(*tx) {})
 }
 
-// compareStorage stores the present [storageIdentity], and calls onCopy if the store had another.
+// compareStorage stores the storage's present identity, and calls onCopy if the store had another.
 func (d *restoreDetector) compareStorage(ctx context.Context, onCopy func(*tx)) error {
-	identity, err := identifyStorage(ctx, d.db)
-	if err != nil {
-		return err
-	}
 	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
-		if copied := identity.save(t); copied {
+		if copied := saveIdentity(t, d.db); copied {
 			onCopy(t)
 		}
 		return nil

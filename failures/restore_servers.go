@@ -23,14 +23,12 @@ const outlivedAfter = 2*heartbeatInterval + time.Second
 const (
 	whySilence  = "a serve recorded no stop, and none followed soon: it was killed, it ended while the database was down, its stop did not reach the standby, or this is a backup"
 	whyFailover = "a serve ended during a failover, and the standby may have lacked its last commits"
-	whyOlder    = "the database failed over beside a serve of an older release, which does not wait for standbys"
 )
 
 // serverHistory is what a server remembers of its heartbeats. With it, the server keeps its own record in the store,
 // and removes those of the servers that it has outlived.
 type serverHistory struct {
-	own   failuredb.Server // this server's last heartbeat
-	older failuredb.Server // the one record that represents all servers of older releases, as of that heartbeat
+	own failuredb.Server // this server's last heartbeat
 
 	firstAt           time.Time // this server's first heartbeat
 	timelineSince     time.Time // when it first saw the present timeline
@@ -49,7 +47,6 @@ func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool)
 		h.timelineSince = t.Now
 	}
 	h.checkFailover(t)
-	h.followOlder(t, previous.At)
 	// Judge the others by the previous heartbeat. After an outage of the database all records are old, and their
 	// servers need time to renew them.
 	ranUntil := previous.At
@@ -64,44 +61,21 @@ func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool)
 			t.RemoveServer(id)
 		}
 	}
-	h.older = t.Servers()[failuredb.OlderServer]
 	h.silentPredecessor = h.hasSilentPredecessor(t)
 	return h
 }
 
-// checkFailover suspects a restore if another server may have lost commits in a failover, and cannot notice that
-// itself. That is a server of an older release, or one that has sent no heartbeat for heartbeatTimeout after the
-// failover.
+// checkFailover suspects a restore if another server may have lost commits in a failover, and cannot notice that itself
+// because it has ended. It counts as ended if it has sent no heartbeat for heartbeatTimeout after the failover.
 func (h serverHistory) checkFailover(t *tx) {
-	others := t.Servers()
-	delete(others, h.own.ID)
-	if _, stored := others[failuredb.OlderServer]; !stored && h.older.At.After(timeOf(t.Counters[counterRestoredAt])) {
-		others[failuredb.OlderServer] = h.older // the failover may have lost that record too, and no warning covers it yet
-	}
-	for id, s := range others {
-		cannotNotice := id == failuredb.OlderServer || t.Now.Sub(h.timelineSince) > heartbeatTimeout
-		if cannotNotice && mayHaveLostCommits(t, s, h.own.Timeline) {
-			suspectRestore(t, s.At, failoverReason(s))
-			return
-		}
-	}
-}
-
-// followOlder maintains a record on behalf of the servers of older releases, which keep none, and only write
-// counterServedAt. previous is the time of this server's previous heartbeat, or zero.
-func (h serverHistory) followOlder(t *tx, previous time.Time) {
-	if !t.OlderServerWroteLast() {
+	if t.Now.Sub(h.timelineSince) <= heartbeatTimeout {
 		return
 	}
-	older := failuredb.Server{ID: failuredb.OlderServer, At: timeOf(t.Counters[counterServedAt]), Timeline: h.own.Timeline}
-	if h.own.Coverage == failuredb.CoversAll {
-		older.Coverage = failuredb.CoversAll // the database itself waits for a standby, whoever commits
-	}
-	wroteSincePreviousHeartbeat := !previous.IsZero() && older.At.After(previous)
-	if t.OlderServerRuns() || wroteSincePreviousHeartbeat {
-		t.SaveServer(older)
-	} else { // its last heartbeat is old, as after a clean stop, which records a backdated one
-		t.RemoveServer(older.ID)
+	for id, s := range t.Servers() {
+		if id != h.own.ID && mayHaveLostCommits(t, s, h.own.Timeline) {
+			suspectRestore(t, s.At, whyFailover)
+			return
+		}
 	}
 }
 
@@ -141,11 +115,4 @@ func mayHaveLostCommits(t *tx, s failuredb.Server, timeline int64) bool {
 	}
 	sends := func(p *planRecord) bool { return oneOf(p.Kind, Replay, Answer) && p.Stage.Active() }
 	return s.Coverage == failuredb.CoversNothing || slices.ContainsFunc(openPlans(t), sends)
-}
-
-func failoverReason(s failuredb.Server) string {
-	if s.ID == failuredb.OlderServer {
-		return whyOlder
-	}
-	return whyFailover
 }

@@ -2,6 +2,7 @@ package failures_test
 
 import (
 	"context"
+	"io/fs"
 	"strconv"
 	"strings"
 	"testing"
@@ -31,6 +32,10 @@ func (f *fleet) Read(ctx context.Context, doing string, fn func(sqldb.Tx) error)
 
 func (f *fleet) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
 	return f.DB.Write(ctx, doing, lock, func(tx sqldb.Tx) error { return fn(testClockTx{tx}) })
+}
+
+func (f *fleet) Migrate(ctx context.Context, files fs.FS, locks []string, fn func(sqldb.Tx) error) error {
+	return f.DB.Migrate(ctx, files, locks, func(tx sqldb.Tx) error { return fn(testClockTx{tx}) })
 }
 
 // testClockTx gives the database the time of synctest.
@@ -63,21 +68,23 @@ func (f *fleet) play(t *testing.T, step string) {
 		server, err := failures.NewServer(failures.New(f), failures.ServerConfig{})
 		check(err)
 		check(server.CheckForRestoreAfter(ctx, 40*time.Second))
-	case "old":
+	case "old": // a server of 0.0.4 or earlier, beside a later one that keeps a record for it
 		asOlder(func(tx *failuredb.Tx) {
 			at := tx.Now
 			if stops {
-				at = at.Add(-12 * time.Second)
+				at = at.Add(-failuredb.StopBackdating)
+			} else {
+				tx.SaveServer(failuredb.Server{ID: "older", At: at, Timeline: f.replication.Timeline})
 			}
 			tx.SetCounter("served_at", at.UnixMicro())
 		})
-	case "old-notices":
+	case "old-identity": // such a server has only a setting for it
 		asOlder(func(tx *failuredb.Tx) {
-			if got := tx.SettingText("identity"); got != `"live/0000000A"` {
-				t.Errorf("an older release finds the identity %s", got)
-			}
-			tx.SaveSetting("identity", "copy/0000000A")
+			tx.Exec(`INSERT INTO {settings} VALUES ('identity', $1)`, strconv.Quote(f.identity+"/0000000A"))
 		})
+	case "migrate":
+		asOlder(func(tx *failuredb.Tx) { tx.SetCounter("version", 1) })
+		check(failures.New(f).Migrate(ctx))
 	case "visible":
 		f.replication.Standbys = map[string]int64{"standby": 0}
 	case "synchronous":
@@ -99,30 +106,33 @@ func (f *fleet) play(t *testing.T, step string) {
 
 func TestRestore_warns_unless_the_history_of_each_server_rules_out_a_loss(t *testing.T) {
 	for history, warns := range map[string]bool{
-		"a 5s c":                              false,
-		"a 45s waited-40s":                    true,
-		"visible a 45s failover waited-40s":   false,
-		"a 20s c":                             true,
-		"a b b-stops 1m c":                    true,
-		"a b b-stops a-stops 1m c":            false,
-		"a b 6s b b-stops 1m c":               false,
-		"a old 1m c":                          true,
-		"a old a-stops 1m c":                  true,
-		"a old a-stops old-stops 1m c":        false,
-		"a 1m old old-stops 1m c":             false,
-		"visible a old a failover 2s a":       true,
-		"synchronous a old a failover 2s a":   false,
-		"a old a old-stops a failover 2s a":   false,
-		"a failover c":                        true,
-		"visible a failover c":                false,
-		"visible a 12s failover c":            true,
-		"a b failover 20s a 2s a b 20s a b c": false,
-		"a b failover 2s a 20s a":             true,
-		"a a-stops failover c":                false,
-		"a a-stops dump old-notices c":        true,
-		"a 1m dump confirm c":                 false,
-		"only-watches a 1m c":                 false,
-		"only-watches a 1m dump c":            false,
+		"a 5s c":                                false,
+		"a 45s waited-40s":                      true,
+		"visible a 45s failover waited-40s":     false,
+		"a 20s c":                               true,
+		"a b b-stops 1m c":                      true,
+		"a b b-stops a-stops 1m c":              false,
+		"a b 6s b b-stops 1m c":                 false,
+		"a migrate 1m c":                        false,
+		"a 1m migrate c":                        true,
+		"a failover migrate c":                  true,
+		"old 1m migrate c":                      false,
+		"old a 1m migrate c":                    true,
+		"a old a-stops old-stops 1m migrate c":  false,
+		"old failover migrate c":                true,
+		"old-identity migrate c":                false,
+		"old-identity dump migrate c":           true,
+		"a a-stops dump migrate c":              true,
+		"a failover c":                          true,
+		"visible a failover c":                  false,
+		"visible a 12s failover c":              true,
+		"a b failover 20s a 2s a b 20s a b c":   false,
+		"a b failover 2s a 20s a":               true,
+		"a a-stops failover c":                  false,
+		"a a-stops dump old-identity migrate c": true,
+		"a 1m dump confirm c":                   false,
+		"only-watches a 1m c":                   false,
+		"only-watches a 1m dump c":              false,
 	} {
 		t.Run(history, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

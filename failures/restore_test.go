@@ -1,7 +1,6 @@
 package failures_test
 
 import (
-	"context"
 	"strings"
 	"testing"
 
@@ -16,7 +15,7 @@ type restorableDB struct {
 
 func (db *restorableDB) FailureTables() sqldb.DB { return db }
 
-func (db *restorableDB) Identity(context.Context) (string, error) { return db.identity, nil }
+func (db *restorableDB) Identity(sqldb.Tx) string { return db.identity }
 
 func TestRestore_stops_the_plans_that_would_send_by_themselves(t *testing.T) {
 	t.Parallel()

@@ -99,7 +99,7 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.mayBeUnmasked() { // the index may have words that the policy hides by now
+	if t.rereading() { // the index may have words that the policy hides by now
 		parsed.distrustIndex()
 	}
 	groups := map[string][]string{}

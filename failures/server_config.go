@@ -62,11 +62,6 @@ type Broker struct {
 	// the limits are unknown.
 	Rules func(ctx context.Context, queue string) QueueRules
 
-	// Limits is the older form of Rules, and is only used if that is nil. It describes a queue's limits in sentences.
-	// If one says "drops its oldest messages", and then "at a length of N" or "at N bytes", a replay that may not fit
-	// into the queue stops once, to warn.
-	Limits func(ctx context.Context, queue string) []string
-
 	// Releases returns the release of each consumer of a queue, or "" for one that names none. It may be nil.
 	Releases func(ctx context.Context, queue string) ([]string, error)
 

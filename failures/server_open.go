@@ -56,9 +56,6 @@ func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue str
 		if s.configuredReceiptQueue != "" {
 			t.SaveSettingText(failuredb.SettingReceipts, s.configuredReceiptQueue)
 		}
-		if !t.Migrated() {
-			s.tasks.Logger.Warn("holdfast: " + failuredb.PendingMigration)
-		}
 		s.saveBrokerIDs(t)
 		receiptQueue = receiptQueueName(t)
 		return nil

@@ -109,7 +109,7 @@ func (w *workWatcher) poll(ctx context.Context) error {
 	err := w.db.ReadCounters(ctx, operation, w.db.scoped(func(t *tx) error {
 		counters = maps.Clone(t.Counters)
 		work.grouped = counters[counterGrouped]
-		work.ungrouped = work.grouped < counters[counterArrived] || t.rereading() || t.indexedByOlderRelease()
+		work.ungrouped = work.grouped < counters[counterArrived] || t.rereading()
 		return nil
 	}))
 	if err != nil {

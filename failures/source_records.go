@@ -44,9 +44,6 @@ func (all sourceRecords) of(source incident.Source) *queuestate.Queue {
 // replica.
 func loadSources(t *tx, now time.Time, names ...string) sourceRecords {
 	all := sourceRecords{}
-	if !t.HasSourceQueues() {
-		return all
-	}
 	var where string
 	var args sqlArgs
 	if len(names) > 0 {
@@ -152,9 +149,6 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 // save replaces what the store has of the queues' polls, and adds the ended minutes. It takes the same few statements
 // for any number of queues.
 func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
-	if !t.HasSourceQueues() {
-		return
-	}
 	var rows [][]any
 	consoleNeedsUpdate := false
 	for source, q := range all {
@@ -193,10 +187,8 @@ func insertRows(t *tx, table, columns string, rows [][]any) {
 // pruneSources removes the old history of queues, and the reports of consumers that have long been silent.
 func pruneSources(ctx context.Context, db database) error {
 	return db.writeWithLock(ctx, failuredb.LockSources, "removing the old history of queues", func(t *tx) error {
-		if t.HasSourceQueues() {
-			t.Exec(`DELETE FROM {source_minutes} WHERE at < $1`, microsOf(t.Now.Add(-queuestate.HistoryLength)))
-			t.Exec(`DELETE FROM {replicas} WHERE at < $1`, microsOf(t.Now.Add(-queuestate.ForgetAfter)))
-		}
+		t.Exec(`DELETE FROM {source_minutes} WHERE at < $1`, microsOf(t.Now.Add(-queuestate.HistoryLength)))
+		t.Exec(`DELETE FROM {replicas} WHERE at < $1`, microsOf(t.Now.Add(-queuestate.ForgetAfter)))
 		return nil
 	})
 }

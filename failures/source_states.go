@@ -97,9 +97,6 @@ func (s sourceQueues) Detail(ctx context.Context, seen incident.Survey, source i
 
 // loadHistory returns a point for each recent minute of a queue, including the current one.
 func loadHistory(t *tx, q *queuestate.Queue, length time.Duration) (all []queuestate.Point) {
-	if !t.HasSourceQueues() {
-		return nil
-	}
 	var p queuestate.Point
 	t.Each(`SELECT at, done, failed, backlog, release FROM {source_minutes} WHERE queue = $1 AND broker = $2 AND at > $3 ORDER BY at`,
 		sqlArgs{q.Queue, q.Broker, microsOf(t.Now.Add(-length))}, sqlArgs{(*micros)(&p.At), &p.Done, &p.Failed, &p.Backlog, &p.Release}, func() { all = append(all, p) })
@@ -109,17 +106,12 @@ func loadHistory(t *tx, q *queuestate.Queue, length time.Duration) (all []queues
 	return all
 }
 
-var errNoSourceTables = errorf(ErrConflict, "%s", failuredb.PendingMigration)
-
 func (s sourceQueues) Steer(ctx context.Context, source incident.Source, change queuestate.Change) (warnings []string, err error) {
 	if err := change.Check(); err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
 	by := Act{By: change.By, Why: change.Why}
 	err = by.transact(ctx, s.db, "steering a queue", func(t *tx) error {
-		if !t.HasSourceQueues() {
-			return errNoSourceTables
-		}
 		q := loadSources(t, t.Now, sanitize(source.Queue, maxNote))[source]
 		if q == nil || !t.scope.has(Source(source)) {
 			return unknownSource(source)
@@ -140,9 +132,6 @@ func (s sourceQueues) Steer(ctx context.Context, source incident.Source, change 
 
 func (s sourceQueues) Directory(ctx context.Context) (directory queuestate.Directory, err error) {
 	err = s.db.read(ctx, "reading the controls of queues", func(t *tx) error {
-		if !t.HasSourceQueues() {
-			return errNoSourceTables
-		}
 		directory = queuestate.Directory{At: t.Now, Queues: map[incident.Source]queuestate.Listing{}, BrokerIDs: map[string]queues.BrokerID{}}
 		var source incident.Source
 		var control string

@@ -54,9 +54,6 @@ type Status struct {
 	// RestoreSuspected is true if a crash may explain RestoredAt as well. See [Store.DeclareRestore].
 	RestoreSuspected bool `json:"restore_suspected,omitempty"`
 
-	// MigrationPending is true until a role that may create tables calls [Store.Migrate]. The store works meanwhile.
-	MigrationPending bool `json:"migration_pending,omitempty"`
-
 	// QueueIncidents has a sentence for each queue that a server has last found in trouble, and for each lost broker.
 	QueueIncidents []string `json:"queue_incidents,omitempty"`
 
@@ -88,7 +85,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 		status = Status{
 			At: t.Now, ServedAt: timeOf(t.Counters[counterServedAt]), RestoredAt: restoredAt(t),
 			mirrored: t.mirrored(), Expiring: t.Counters[counterExpiring],
-			RestoreSuspected: restoreSuspected(t), MigrationPending: !t.Migrated(),
+			RestoreSuspected: restoreSuspected(t),
 		}
 		status.ReplaysHeld = t.hasHoldReader()
 		var open []*planRecord

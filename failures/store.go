@@ -3,10 +3,8 @@ package failures
 import (
 	"context"
 	"crypto/rand"
-	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
@@ -79,19 +77,9 @@ func (s *Store) Lasting() *Store {
 	return storeOn(s.db.lasting())
 }
 
-//go:embed migrations/*.sql
-var migrations embed.FS
-
 // Check returns nil if the store exists and has this program's version. Otherwise it returns
 // [ErrNoStore] or [store.ErrSchema].
 func (s *Store) Check(ctx context.Context) error { return s.db.Check(ctx) }
-
-// Migrate creates the store, or updates it to this version. Servers of older releases can keep running on it. If the
-// database role may not create tables, a store that exists stays as it is: see [Status].MigrationPending.
-func (s *Store) Migrate(ctx context.Context) error {
-	files, _ := fs.Sub(migrations, "migrations") // the name is valid
-	return s.db.Migrate(ctx, files)
-}
 
 // randomToken returns a word that nobody can guess.
 func randomToken() string { return strings.ToLower(rand.Text()[:12]) }

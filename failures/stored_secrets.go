@@ -104,7 +104,7 @@ func saveSecretsDigest(t *tx, p Policy, names resolve.Table) (changed bool) {
 // reindexAfterHidingChange has all messages grouped and indexed again, after a change of what is hidden. Both the
 // groups and the index quote errors.
 func reindexAfterHidingChange(t *tx, by Act) {
-	t.SetCounter(counterIndexedHideChanges, t.NextID(counterHideChanges)) // see [tx.indexedByOlderRelease]
+	t.NextID(counterHideChanges)
 	if t.Counters[counterGrouped] > 0 {
 		startReread(t, by)
 	}

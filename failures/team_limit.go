@@ -25,8 +25,7 @@ const (
 )
 
 // sizeRecord has the bytes of the grouped messages up to the number UpTo, from the column weight. It is stored as JSON.
-// It is added up from the rows from time to time, and not changed with each write. So it is right even if an older
-// release has written those rows.
+// It is added up from the rows from time to time, and not changed with each write.
 type sizeRecord struct {
 	UpTo    int64
 	Removed int64 // counterRemoved when the sums began; if that has changed, they may be too high

@@ -29,8 +29,7 @@ type sourceNotes struct {
 	Notes   Notes
 }
 
-// groupNotes are all teams' notes on a group, oldest first. They are a setting of their own, because an older release
-// would drop them when it rewrites the group's record.
+// groupNotes are all teams' notes on a group, oldest first. They are stored as a setting.
 type groupNotes []sourceNotes
 
 // notesKeys returns the names of the settings that have the notes on these groups.

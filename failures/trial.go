@@ -179,7 +179,7 @@ func (p trialView) countRetry(from, to State) {
 	switch {
 	case to == Retrying:
 		p.Retried++
-	case from == Retrying && p.Retried > 0: // it may be 0, because an older server does not count retries
+	case from == Retrying && p.Retried > 0: // a new start of the plan resets it
 		p.Retried--
 		if to == Done {
 			p.Trial.Failed--

@@ -115,7 +115,7 @@ func (p trialView) observed(target Target) outcome.Target {
 		ReportsOutcomes:   target.Ours,
 		OnlyHoldfastReads: seen.Detour,
 		Unsettled:         seen.Rules.Unsettled,
-		Expires:           seen.rules().TTL != nil || p.keepsExpiration(),
+		Expires:           seen.Rules.TTL != nil || p.keepsExpiration(),
 	}
 }
 

@@ -48,7 +48,7 @@ func TestRoutineWarningsComeLastAndNoneBeginsWithAName(t *testing.T) {
 	now, routine := time.Now(), "the broker removes a message at its delivery limit of 20"
 	p := Plan{Request: Request{Kind: Replay}, Stage: Ready, MadeAt: now, ChangedAt: now}
 	p.Targets = []Target{
-		{Queue: "mail", Seen: Sighting{At: now, Consumers: 1, Limits: []string{routine}}},
+		{Queue: "mail", Seen: Sighting{At: now, Consumers: 1, Rules: QueueRules{DeliveryLimit: new(int64(20))}}},
 		{Queue: "orders", Seen: Sighting{At: now, Trouble: "it does not exist"}},
 	}
 	want := []string{"queue orders cannot take messages now: it does not exist", "queue mail: " + routine}

@@ -59,17 +59,29 @@ WHERE locktype = 'advisory' AND granted AND classid = ` + lockClass + ` AND obji
 	nowMicrosSQL = `(extract(epoch FROM clock_timestamp()) * 1000000)::bigint`
 )
 
-func (f failureTables) Migrate(ctx context.Context, files fs.FS) error {
+// Migrate implements [sqldb.DB]. Its locks end with its transaction, so it also works behind a pooler such as PgBouncer.
+func (f failureTables) Migrate(ctx context.Context, files fs.FS, locks []string, fn func(sqldb.Tx) error) error {
+	const doing = "migrating the failure store"
 	set := schema.Set{
 		Dialect: schema.Postgres, Files: files, Versions: f.table(sqldb.Prefix + "migrations"), Schema: f.schema,
-		// The lock for migrations belongs to a session, and may never be released behind a pooler such as PgBouncer. The
-		// command holdfast serve migrates through its normal URL, which may lead to one.
-		NoLock: true,
 		// The migrations are templates for all databases. Table and Index begin the names of tables and of indexes
 		// (which take no schema), Key and Bytes are column types, and Postgres is empty elsewhere.
 		Values: map[string]string{"Table": f.table(sqldb.Prefix), "Index": f.prefix + sqldb.Prefix, "Key": "bigint", "Bytes": "bytea", "Postgres": "yes"},
 	}
-	return f.withDB("creating the failure store", f.sql(grantMigrate), func(db *sql.DB) error { return set.Up(ctx, db) })
+	if err := f.withDB(doing, f.sql(grantMigrate), func(db *sql.DB) error { return set.CreateSchema(ctx, db) }); err != nil {
+		return err
+	}
+	return f.write(ctx, doing, locks, func(tx *pipelinedTx) error {
+		script, err := set.PendingScript(tx)
+		if err != nil {
+			return err
+		}
+		if tx.err == nil && script != "" {
+			_, err := tx.conn.Conn().PgConn().Exec(tx.ctx, script).ReadAll() // a batch takes only single statements
+			tx.err = classify(doing, f.sql(grantMigrate), err)
+		}
+		return fn(tx)
+	})
 }
 
 // Verify does nothing: a client cannot check the files of a server.
@@ -77,17 +89,14 @@ func (failureTables) Verify(context.Context) error { return nil }
 
 // Identity implements [sqldb.Identifier]. It tells a database from a restored dump of it, by a table's oid and by the
 // id of the transaction (xmin) that wrote one fixed row. Restoring a dump writes each row anew, and so changes the
-// result. A failover and pg_upgrade do not.
-func (f failureTables) Identity(ctx context.Context) (identity string, err error) {
-	err = f.ReadStatement(ctx, "identifying the database", func(tx sqldb.Tx) error {
-		tx.Each(`SELECT tableoid::text || '/' || xmin::text FROM {counters} WHERE name = 'version'`, nil, []any{&identity}, func() {})
-		return nil
-	})
-	return identity, err
+// result. So does a migration, which updates that row. A failover and pg_upgrade do not.
+func (failureTables) Identity(tx sqldb.Tx) (identity string) {
+	tx.Each(`SELECT tableoid::text || '/' || xmin::text FROM {counters} WHERE name = 'version'`, nil, []any{&identity}, func() {})
+	return identity
 }
 
 func (f failureTables) Read(ctx context.Context, doing string, fn func(sqldb.Tx) error) error {
-	return f.transact(ctx, doing, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", fn)
+	return f.transact(ctx, doing, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", func(tx *pipelinedTx) error { return fn(tx) })
 }
 
 // ReadStatement implements [sqldb.StatementReader]. fn makes a single query, which needs no transaction.
@@ -95,24 +104,39 @@ func (f failureTables) ReadStatement(ctx context.Context, doing string, fn func(
 	return f.run(ctx, doing, func(tx *pipelinedTx) error { return fn(tx) })
 }
 
-// Write implements [sqldb.DB]. Writers with the same name in lock take turns, by an advisory lock. If the wait for a
-// lock times out, Write also tries to end a frozen holder, so that the next attempt can succeed.
 func (f failureTables) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
-	// f.table adds the schema and the prefix, so that two stores in one database have different locks. The shift keeps
-	// the key from being negative, so that evictSQL can compare it with the unsigned objid of pg_locks.
-	key := int32(crc32.ChecksumIEEE([]byte(f.table(lock))) >> 1)
-	err := f.transact(ctx, doing, "BEGIN ISOLATION LEVEL READ COMMITTED", func(tx sqldb.Tx) error {
-		tx.Exec(`SELECT pg_advisory_xact_lock(`+lockClass+`, $1::int)`, key)
+	return f.write(ctx, doing, []string{lock}, func(tx *pipelinedTx) error { return fn(tx) })
+}
+
+// write runs fn in a transaction that has an advisory lock for each name in locks. If the wait for a lock times out,
+// write also tries to end a frozen holder, so that the next attempt can succeed.
+func (f failureTables) write(ctx context.Context, doing string, locks []string, fn func(*pipelinedTx) error) error {
+	err := f.transact(ctx, doing, "BEGIN ISOLATION LEVEL READ COMMITTED", func(tx *pipelinedTx) error {
+		for _, lock := range locks {
+			tx.Exec(`SELECT pg_advisory_xact_lock(`+lockClass+`, $1::int)`, f.lockKey(lock))
+		}
 		return fn(tx)
 	})
 	if sqlState(err) == codeNoLock {
 		// pg_signal_backend is the role that an error suggests granting if ending the session is denied.
-		err = errors.Join(err, f.runBatch(ctx, doing, "pg_signal_backend", func(b *pgx.Batch) { b.Queue(evictSQL, key) }))
+		err = errors.Join(err, f.runBatch(ctx, doing, "pg_signal_backend", func(b *pgx.Batch) {
+			for _, lock := range locks {
+				b.Queue(evictSQL, f.lockKey(lock))
+			}
+		}))
 	}
 	return err
 }
 
-func (f failureTables) transact(ctx context.Context, doing, begin string, fn func(sqldb.Tx) error) error {
+// lockKey returns the second key of an advisory lock. It must never change, because a migration keeps the servers of
+// earlier releases from writing by taking their locks.
+func (f failureTables) lockKey(lock string) int32 {
+	// f.table adds the schema and the prefix, so that two stores in one database have different locks. The shift keeps
+	// the key from being negative, so that evictSQL can compare it with the unsigned objid of pg_locks.
+	return int32(crc32.ChecksumIEEE([]byte(f.table(lock))) >> 1)
+}
+
+func (f failureTables) transact(ctx context.Context, doing, begin string, fn func(*pipelinedTx) error) error {
 	return f.run(ctx, doing, func(tx *pipelinedTx) error {
 		tx.Exec(begin)
 		tx.Exec(failureSettings)

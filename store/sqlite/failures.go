@@ -34,15 +34,23 @@ type failureTables struct {
 	tablePrefix string // begins the name of each table and index
 }
 
-// Migrate applies the migrations in files. They are templates for all databases, and Values fills them in: Table and
-// Index are the prefixes of names, Key and Bytes are column types, and the key Postgres, being empty, turns off the
-// parts for PostgreSQL.
-func (f failureTables) Migrate(ctx context.Context, files fs.FS) error {
+// Migrate implements [sqldb.DB]. Like Write, it needs no locks.
+func (f failureTables) Migrate(ctx context.Context, files fs.FS, _ []string, fn func(sqldb.Tx) error) error {
+	const doing = "migrating the failure store"
 	set := schema.Set{
 		Dialect: schema.SQLite, Files: files, Versions: f.tablePrefix + versionTable,
 		Values: map[string]string{"Table": f.tablePrefix, "Index": f.tablePrefix, "Key": "INTEGER", "Bytes": "BLOB", "Postgres": ""},
 	}
-	return classify("creating the failure store", set.Up(ctx, f.writer))
+	return f.recordDamage(f.transact(ctx, f.writer, f.beginFairWrite, doing, f.adaptTx(ctx, doing, func(tx sqldb.Tx) error {
+		script, err := set.PendingScript(tx)
+		if err != nil {
+			return err
+		}
+		if script != "" {
+			tx.Exec(script) // the driver takes several statements at once
+		}
+		return fn(tx)
+	})))
 }
 
 // Verify checks the whole file for damage, unless that has succeeded before. Damage is remembered only in memory
@@ -62,11 +70,11 @@ func (f failureTables) Verify(ctx context.Context) error {
 
 // Identity implements [sqldb.Identifier], by which the failure store tells its tables from a restored copy of them. It
 // returns the file's inode, which usually differs in a restored copy, or "" if that is unknown.
-func (f failureTables) Identity(context.Context) (string, error) {
+func (f failureTables) Identity(sqldb.Tx) string {
 	if f.file == nil { // the caller has supplied the database, so its file is unknown
-		return "", nil
+		return ""
 	}
-	return inodeOf(f.file), nil
+	return inodeOf(f.file)
 }
 
 func (f failureTables) Read(ctx context.Context, doing string, fn func(sqldb.Tx) error) error {

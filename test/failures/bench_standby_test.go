@@ -14,8 +14,8 @@ type unreplicatedDB struct{ sqldb.DB }
 
 func (db unreplicatedDB) FailureTables() sqldb.DB { return db }
 
-// BenchmarkStandby measures what it costs a server to protect its ingest against a failover. The peer neither looks
-// for standbys nor records its commits.
+// BenchmarkStandby measures what it costs a server to protect its ingest against a failover. The peer does not look
+// for standbys.
 func BenchmarkStandby(b *testing.B) {
 	const rounds = 4
 	primary := testenv.StartPostgresNode(b)
@@ -30,9 +30,6 @@ func BenchmarkStandby(b *testing.B) {
 		}
 		s.Store = failures.New(s.db)
 		must(b, s.Migrate(s.ctx))
-		if !protected {
-			must(b, s.execSQL(`DELETE FROM {counters} WHERE name = 'revision'`))
-		}
 		r.publish("a.parked")
 		defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver, Queues: []string{"a.parked"}}}}}).serve()()
 		return float64(*moved) / timed(func() { until(func() bool { return s.status().Books.Arrived >= int64(*moved) }) })

@@ -62,6 +62,7 @@ func TestHiding_covers_what_an_older_release_has_indexed(t *testing.T) {
 		s.ingestQuotes("jones", "smith")
 		s.hide("name")
 		must(s, s.execSQL(`DELETE FROM {counters} WHERE name IN ('reread_to', 'indexed', 'indexed_hidings')`))
+		s.migrateFromVersion1()
 		equal(s, "before serve runs", s.mentions("jones"), 0)
 		must(s, s.CatchUp(s.ctx))
 		equal(s, "after it", []int{s.mentions("jones"), int(s.count("blocked"))}, []int{0, 2})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // celeryTask is a dead letter that says how often it was retried, but not since when.
@@ -45,7 +46,8 @@ func TestPlan_warns_of_a_library_that_retries_through_the_exchange_of_the_replay
 		s.ingestAndGroup(celeryTask("task", 0), plain, plain)
 		for f, want := range map[failures.Filter]bool{"upto:2": true, "number:3": false} {
 			p := s.plan(failures.Request{Kind: failures.Replay, Queue: "orders", Filter: f, RetryPermitted: true})
-			equal(s, string(f), slices.Contains(p.Warnings(new(s.status())), failures.RepublishWarning("Celery", "orders")), want)
+			warning := failures.Risk{Code: queues.RetryPermission, Queue: "orders", Names: []string{"Celery"}}.Text()
+			equal(s, string(f), slices.Contains(p.Warnings(new(s.status())), warning), want)
 		}
 	})
 }

@@ -290,9 +290,9 @@ func TestPlan_with_held_messages_outlasts_an_older_release(t *testing.T) {
 		id := s.start(failures.Request{Kind: failures.Replay, Filter: "queue:orders", IncludeHeld: true, NoTrial: true, Rate: 0.001})
 		s.awaitFates(id, fates{failures.Sent: 1})
 		stop()
-		// It drops the fields that it does not know, and has no broker of the stored name.
-		must(s, s.execSQL(`UPDATE {plans} SET record = replace(record, '"held":', '"dropped":') WHERE record NOT LIKE '%"targets":[{"broker":"main"%'`))
-		must(s, s.execSQL(`UPDATE {plans} SET record = 'an older release would carry it out' WHERE record NOT LIKE '%"dropped":%'`))
+		s.addBrokerSuffix(id, heldSuffix)
+		s.dropPlanFields(id, "held")
+		s.migrateFromVersion1()
 		must(s, s.Plans.SetRate(s.ctx, id, 0, anna))
 		s.serve()
 		s.awaitStage(id, failures.Finished)

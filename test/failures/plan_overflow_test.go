@@ -2,21 +2,33 @@ package failures
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
+
+// consumed says that each queue has a consumer, which may make room for the copies of a plan with a rate.
+type consumed struct{ *membroker.Broker }
+
+func (b consumed) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	depth, err := b.Broker.Depth(ctx, queue)
+	depth.Consumers = 1
+	return depth, err
+}
 
 func TestPlan_stops_once_if_its_copies_may_not_fit(t *testing.T) {
 	withBrokerEnv(t, 8, func(s *brokerEnv) {
-		s.config.Brokers[0].Limits = func(context.Context, string) []string {
-			return []string{"the queue drops its oldest messages at a length of 4", "the queue drops its oldest messages at 1000000 bytes"}
+		s.config.Brokers[0].Driver = consumed{s.broker}
+		s.config.Brokers[0].Rules = func(context.Context, string) failures.QueueRules {
+			return failures.QueueRules{MaxLength: new(int64(5))}
 		}
 		s.serve()
-		two := failures.Request{Kind: failures.Replay, NoTrial: true, Limit: 2}
+		two := failures.Request{Kind: failures.Replay, NoTrial: true, Limit: 2, Rate: 1000}
 		for range 2 {
 			s.awaitStage(s.start(two), failures.Finished)
 		}
@@ -25,7 +37,9 @@ func TestPlan_stops_once_if_its_copies_may_not_fit(t *testing.T) {
 		must(s, s.Plans.Start(s.ctx, stopped.ID, anna))
 		s.awaitStage(stopped.ID, failures.Finished)
 
-		warned := s.await(s.plan(two).ID, "the warning", func(p failures.Plan) bool { return p.WarnsOfOverflow(new(s.status())) })
+		warned := s.await(s.plan(two).ID, "the warning", func(p failures.Plan) bool {
+			return slices.ContainsFunc(p.Risks(new(s.status())), func(r failures.Risk) bool { return r.Code == queues.Overflow })
+		})
 		must(s, s.Plans.AcceptOverflow(s.ctx, warned.ID, anna))
 		must(s, s.Plans.Start(s.ctx, warned.ID, anna))
 		s.awaitStage(warned.ID, failures.Finished)

@@ -14,30 +14,34 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-func TestARoleThatMayNotMigrateKeepsWorkingAndIsToldWhatToRun(t *testing.T) {
+func TestARoleThatMayNotMigrateIsToldWhatToRun(t *testing.T) {
 	t.Parallel()
 	c := newDatabasePair(t)
 	owner := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + c.url}}
 	newPayments(t, c.url).serve().stop()
-	c.sql(`DROP TABLE holdfast.failure_server_commits; DELETE FROM holdfast.failure_counters WHERE name = 'revision';
-		DELETE FROM holdfast.failure_migrations WHERE version_id > 1;
+	c.sql(`DROP TABLE holdfast.failure_server_commits; DELETE FROM holdfast.failure_counters WHERE name IN ('revision', 'storage');
+		DELETE FROM holdfast.failure_migrations WHERE version_id > 1; UPDATE holdfast.failure_counters SET n = 1 WHERE name = 'version';
 		CREATE ROLE limited LOGIN; GRANT USAGE ON SCHEMA holdfast TO limited; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO limited`)
 
 	s := newPayments(t, strings.Replace(c.url, "app@", "limited@", 1))
 	s.run(testenv.ExitOK, "serve --check", "holdfast store migrate")
+	s.run(testenv.ExitUnreachable, "serve --listen 127.0.0.1:0", "holdfast store migrate")
+	s.run(testenv.ExitUnreachable, "store migrate", "with a role that owns its tables")
+
+	owner.run(testenv.ExitOK, "store migrate", "was migrated")
+	owner.run(testenv.ExitOK, "store migrate", "nothing was changed")
 	p := s.serve()
-	p.awaitLog("holdfast store migrate")
 	s.connect()
 	s.fail(2)
-	s.run(testenv.ExitIncomplete, "store migrate", "may create tables")
-
-	owner.run(testenv.ExitOK, "store migrate", "were added")
-	owner.run(testenv.ExitOK, "store migrate", "nothing was changed")
-	s.fail(2)
 	if c.sql("SELECT count(*) FROM holdfast.failure_server_commits") == "0" {
-		t.Error("the running serve does not use the new table")
+		t.Error("serve does not use the new table")
 	}
 	p.await("/", allClear)
+
+	// A store that has all tables needs no more rights than serve's.
+	p.stop()
+	c.sql(`UPDATE holdfast.failure_counters SET n = 1 WHERE name = 'version'`)
+	s.run(testenv.ExitOK, "store migrate", "was migrated")
 }
 
 const allMigrated = "as this version expects"

@@ -3,7 +3,6 @@ package serve
 import (
 	"errors"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -68,7 +67,7 @@ func TestIntoTheStoreAndBack(t *testing.T) {
 		seen = s.plan(plan.ID).Targets[0].Seen
 		return !seen.At.IsZero()
 	})
-	if !slices.Equal(seen.Limits, []string{"the queue drops its oldest messages at a length of 50000", "the broker removes a message that has waited for 1h0m0s"}) {
+	if r := seen.Rules; !r.DropsOldest() || r.MaxLength == nil || *r.MaxLength != 50000 || r.TTL == nil || *r.TTL != time.Hour {
 		t.Errorf("%+v", seen)
 	}
 

@@ -199,7 +199,7 @@ func TestTablesOfEachReleaseBecomeLikeNewOnes(t *testing.T) {
 	migrated := func(s *deployment) (tables string) {
 		must(s.t, errors.Join(s.tables.Migrate(s.t.Context()), failures.New(s.tables).Migrate(s.t.Context())))
 		must(s.t, s.db.QueryRowContext(s.t.Context(), "SELECT group_concat(sql, char(10) ORDER BY name) FROM sqlite_master").Scan(&tables))
-		return tables
+		return strings.ReplaceAll(tables, "\t", "") // goose indents the table of versions differently
 	}
 	eachRelease(t, func(t *testing.T, from string) {
 		if got, want := migrated(restore(t, from)), migrated(newDeployment(t, t.TempDir()).onSQLite()); got != want {

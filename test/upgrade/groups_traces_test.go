@@ -82,6 +82,7 @@ func TestStoredGroupsOfTracesKeepTheirOwnersAndTakeNewMessages(t *testing.T) {
 	}
 	s := unpack(t, from, "groups.zip").onJetStream().onSQLite()
 	s.run(testenv.ExitOK, "migrate")
+	s.run(testenv.ExitOK, "store migrate")
 	ids := map[string]string{}
 	var orders []string
 	for later, stored := range laterOrders {

@@ -98,8 +98,8 @@ func (s *deployment) deploy(previous string) {
 	step(previous, "old")
 	stopOld()
 	status, err := failures.New(s.tables).Status(s.t.Context())
-	if err != nil || status.MigrationPending || !status.RestoredAt.IsZero() {
-		s.t.Errorf("the store is not migrated, or a version took the other's work for a restore: %+v, %v", status, err)
+	if err != nil || !status.RestoredAt.IsZero() {
+		s.t.Errorf("the store is not migrated, or serve took the older one's work for a restore: %+v, %v", status, err)
 	}
 	service.check(s.t, orders)
 }

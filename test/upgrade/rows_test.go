@@ -53,7 +53,7 @@ func (s *deployment) compareRows(listTables string, migrate func()) {
 	for table, rows := range before {
 		after := s.rows("SELECT * FROM " + table + " AS migrated") // pgx has cached the columns of the first query
 		for _, was := range rows {
-			if !slices.ContainsFunc(after, was.isKeptIn) {
+			if !slices.ContainsFunc(after, was.isKeptIn) && !was.isConvertedIn(s.t, table, after) {
 				s.t.Errorf("%s has lost\n%v\nand has\n%v", table, was, after)
 			}
 		}
@@ -61,9 +61,6 @@ func (s *deployment) compareRows(listTables string, migrate func()) {
 }
 
 func (r row) isKeptIn(migrated row) bool {
-	if r["name"] == "revision" && migrated["name"] == "revision" { // a migration of the failure store that only adds raises it
-		return migrated["n"].(int64) >= r["n"].(int64)
-	}
 	for column, was := range r {
 		if is, found := migrated[column]; (!found || !reflect.DeepEqual(is, was)) && !slices.Contains(relayColumns, column) {
 			return false

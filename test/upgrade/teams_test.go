@@ -12,6 +12,7 @@ func TestTeamOfAnEarlierStoreHasItsNotesMutesAndPlans(t *testing.T) {
 	for _, file := range []string{"groups.zip", "site.zip", "incident-sqlite.zip"} {
 		t.Run(file, func(t *testing.T) {
 			whole := failures.New(unpack(t, "testdata/be28898d", file).onSQLite().tables)
+			must(t, whole.Migrate(t.Context()))
 			before := readStore(t, whole)
 			status, err := whole.Status(t.Context())
 			must(t, err)

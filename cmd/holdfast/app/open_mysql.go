@@ -57,8 +57,11 @@ func (mysqlStore) FailureTables() sqldb.DB { return noFailureTables{} }
 
 type noFailureTables struct{}
 
-func (noFailureTables) Migrate(context.Context, fs.FS) error { return noFailureStoreError{} }
-func (noFailureTables) Verify(context.Context) error         { return noFailureStoreError{} }
+func (noFailureTables) Migrate(context.Context, fs.FS, []string, func(sqldb.Tx) error) error {
+	return noFailureStoreError{}
+}
+
+func (noFailureTables) Verify(context.Context) error { return noFailureStoreError{} }
 
 func (noFailureTables) Read(context.Context, string, func(sqldb.Tx) error) error {
 	return noFailureStoreError{}

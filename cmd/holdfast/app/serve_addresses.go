@@ -27,11 +27,7 @@ func (svc *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, addressLookupTimeout)
 	defer cancel()
-	var status failures.Status
-	store, err := svc.Store(ctx)
-	if err == nil {
-		status, err = store.Status(ctx)
-	}
+	status, _, err := svc.statusBeforeStart(ctx)
 	// If the store does not answer, all addresses stay, because it may know a queue by its address.
 	if err == nil || errors.Is(err, failures.ErrNoStore) {
 		b.replaceAddresses(ctx, driver, status.Places)

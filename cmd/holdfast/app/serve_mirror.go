@@ -69,11 +69,7 @@ var errFilledByAnotherServe = errors.New("another serve fills the store")
 func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
-	var status failures.Status
-	store, err := svc.Store(ctx)
-	if err == nil {
-		status, err = store.Status(ctx)
-	}
+	status, _, err := svc.statusBeforeStart(ctx)
 	switch {
 	case err != nil && !errors.Is(err, failures.ErrNoStore):
 		return nil, err

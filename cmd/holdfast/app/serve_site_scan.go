@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -111,8 +112,9 @@ func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []str
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Log the first of a series of failures. At the first start, the store's tables may just not exist yet.
-	if errs != nil && b.receiptErr == nil && !errors.Is(errs, failures.ErrNoStore) {
+	// Log the first of a series of failures. At the start, the server may not have created or migrated the store yet.
+	storeIsNotReady := errors.Is(errs, failures.ErrNoStore) || errors.Is(errs, failuredb.ErrNotMigrated)
+	if errs != nil && b.receiptErr == nil && !storeIsNotReady {
 		s.logger.Error("holdfast: replays to some queues get no receipts", "error", errs)
 	}
 	b.receiptErr = errs

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes, and owns their
@@ -113,6 +114,18 @@ func (svc *StoreService) Store(ctx context.Context) (*failures.Store, error) {
 	}
 	s := failures.New(db)
 	return s, s.Check(ctx)
+}
+
+// statusBeforeStart returns the store's policy, places and backlogs. The server may not have migrated the store yet, and
+// needsMigration says so.
+func (svc *StoreService) statusBeforeStart(ctx context.Context) (status failures.Status, needsMigration bool, err error) {
+	s, err := svc.Store(ctx)
+	needsMigration = errors.Is(err, failuredb.ErrNotMigrated)
+	if err != nil && !needsMigration {
+		return failures.Status{}, false, err
+	}
+	status, err = s.StatusBeforeMigration(ctx)
+	return status, needsMigration, err
 }
 
 // Server opens the database and the brokers, which may be down, and returns the failure store's server. That does not

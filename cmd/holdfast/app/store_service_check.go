@@ -59,15 +59,11 @@ func (svc *StoreService) checkStore(ctx context.Context, say func(string, ...any
 			return fmt.Errorf("%w: create the folder of the database: %w", store.ErrConfig, err)
 		}
 	}
-	s, err := svc.Store(ctx)
+	status, needsMigration, err := svc.statusBeforeStart(ctx)
 	if errors.Is(err, failures.ErrNoStore) {
 		say("serve will create a failure store in %s: %s", c.displayName(), cmp.Or(svc.Config.Policy, &failures.Policy{}))
 		return svc.checkStandbys(ctx, say)
 	}
-	if err != nil {
-		return err
-	}
-	status, err := s.Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,8 +76,8 @@ func (svc *StoreService) checkStore(ctx context.Context, say func(string, ...any
 	for _, rule := range nextPolicy.Drops(status.Policy) {
 		say("warning: serve will drop a rule that the store has and the file lacks: %s", rule)
 	}
-	if status.MigrationPending {
-		say("serve will add this release's tables to the store. If its role may not, run holdfast store migrate with one that may")
+	if needsMigration {
+		say("serve will migrate the store, and older releases cannot use it after that. If its role may not, run holdfast store migrate with one that may")
 	}
 	return svc.checkStandbys(ctx, say)
 }
@@ -112,8 +108,7 @@ func (svc *StoreService) checkStandbys(ctx context.Context, say func(string, ...
 	if err != nil {
 		return err
 	}
-	tables := failuredb.New(db.FailureTables())
-	standbys := tables.Standbys
+	standbys := failuredb.New(db.FailureTables()).Standbys
 	if err := standbys.Refresh(ctx); err != nil || !standbys.Possible() { // SQLite cannot fail over
 		return err
 	}
@@ -122,17 +117,7 @@ func (svc *StoreService) checkStandbys(ctx context.Context, say func(string, ...
 		text = "warning: " + text
 	}
 	say("%s", text)
-	err = tables.Read(ctx, "looking for older servers", func(t *failuredb.Tx) error {
-		// With CoversFailures, this release waits for the standbys before it acknowledges a message at the broker.
-		if t.OlderServerRuns() && standbys.Coverage() == failuredb.CoversFailures {
-			say("warning: a serve of an older release runs, and waits for no standby: until you replace it, a failover loses its last failures")
-		}
-		return nil
-	})
-	if errors.Is(err, failures.ErrNoStore) { // no serve has run here yet, so no older one either
-		return nil
-	}
-	return err
+	return nil
 }
 
 // warnOfUnconfiguredBrokers warns of stored messages that can no longer be replayed. They know their broker by its

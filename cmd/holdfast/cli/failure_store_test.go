@@ -98,8 +98,10 @@ func (o *storeFixture) storeUsualFailures() (bank, file string) {
 
 func (o *storeFixture) serve(queues ...string) {
 	o.t.Helper()
-	limits := func(context.Context, string) []string { return []string{"max-length 5 drops the oldest"} }
-	server, err := failures.NewServer(o.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: o.Broker, Queues: queues, Limits: limits}}})
+	rules := func(context.Context, string) failures.QueueRules {
+		return failures.QueueRules{Others: []string{"max-length 5 drops the oldest"}}
+	}
+	server, err := failures.NewServer(o.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: o.Broker, Queues: queues, Rules: rules}}})
 	o.must(err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = server.Run(o.t.Context()) })

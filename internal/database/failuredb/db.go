@@ -72,10 +72,11 @@ func (t *Tx) withCounters(fn func(*Tx) error) func(sqldb.Tx) error {
 	return func(statements sqldb.Tx) error {
 		t.Tx = statements
 		t.loadCounters()
-		if have := t.Counters[counterVersion]; have != Version {
-			return versionError(have)
+		err := t.checkVersion()
+		if isAccepted := t.acceptsUnmigrated && errors.Is(err, ErrNotMigrated); err != nil && !isAccepted {
+			return err
 		}
-		err := fn(t)
+		err = fn(t)
 		if t.err != nil {
 			return t.err
 		}

@@ -93,9 +93,9 @@ func (d DB) Unpurged() []string {
 
 // Identity returns a value that differs in a restored dump or a copied file, or "" if the database has none. See
 // [sqldb.Identifier].
-func (d DB) Identity(ctx context.Context) (string, error) {
+func (d DB) Identity(t *Tx) string {
 	if db, can := d.Tables.(sqldb.Identifier); can {
-		return db.Identity(ctx)
+		return db.Identity(t.Tx)
 	}
-	return "", nil
+	return ""
 }

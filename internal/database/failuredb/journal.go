@@ -26,7 +26,7 @@ const (
 // After a loss, another server may raise the shared counters again before this one reads them. So each server also has
 // rows of its own in server_commits, with the time of its last recorded write (see RecordWrite). There is one for each
 // lock, since writes under different locks run at the same time. A transaction loads them as counters whose names are
-// ownPrefix and the lock, such as "own states". Older stores lack the table.
+// ownPrefix and the lock, such as "own states".
 const (
 	ownPrefix = "own "
 
@@ -56,11 +56,10 @@ var errLoss = errors.New("commits have vanished")
 type journal struct {
 	server string // a random id for this server's rows in server_commits
 
-	mu              sync.Mutex
-	onLoss          func(*Tx, Loss) // nil unless a server runs in this process
-	seen            Progress        // the highest values so far; its map is shared, so it is replaced, never changed
-	loss            *Loss           // detected, but onLoss has not committed yet
-	hasCommitsTable bool            // the last write found server_commits, so the next can load all counters in one query
+	mu     sync.Mutex
+	onLoss func(*Tx, Loss) // nil unless a server runs in this process
+	seen   Progress        // the highest values so far; its map is shared, so it is replaced, never changed
+	loss   *Loss           // detected, but onLoss has not committed yet
 }
 
 func newJournal() *journal { return &journal{server: rand.Text()} }
@@ -107,7 +106,7 @@ func (t *Tx) Progress(counters ...string) Progress {
 // counters.
 func (t *Tx) RecordWrite(counters ...string) Progress {
 	own := ownPrefix + t.lock
-	if t.server != "" && t.has(revisionServerCommits) { // this process watches commits, and the optional table exists
+	if t.server != "" { // this process watches commits
 		t.Counters[own] = max(t.Now.UnixMicro(), t.Counters[own]+1) // it must grow even if the clock goes back
 		t.Upsert(Row{Table: "server_commits", Key: "server lock_name", Replace: "at"}, t.server, t.lock, t.Counters[own])
 	}
@@ -116,9 +115,7 @@ func (t *Tx) RecordWrite(counters ...string) Progress {
 
 // ForgetOldServers removes the rows of servers that have long ended.
 func (t *Tx) ForgetOldServers() {
-	if t.has(revisionServerCommits) {
-		t.Exec(`DELETE FROM {server_commits} WHERE server NOT IN (SELECT server FROM {server_commits} WHERE at > $1)`, t.Now.Add(-serverRetention).UnixMicro())
-	}
+	t.Exec(`DELETE FROM {server_commits} WHERE server NOT IN (SELECT server FROM {server_commits} WHERE at > $1)`, t.Now.Add(-serverRetention).UnixMicro())
 }
 
 // newTx prepares a write, and returns the progress that the write must find. Call it before the transaction begins:
@@ -130,7 +127,7 @@ func (j *journal) newTx(lock string) (t *Tx, seen Progress) {
 	if j.onLoss == nil {
 		return &Tx{}, Progress{}
 	}
-	return &Tx{server: j.server, lock: lock, expectsOwnCommits: j.hasCommitsTable}, j.seen
+	return &Tx{server: j.server, lock: lock}, j.seen
 }
 
 // checkedWrite makes one attempt at a write. doing describes it, for errors. It returns errLoss without calling fn if
@@ -177,7 +174,6 @@ func (j *journal) detectLoss(t *Tx, seen Progress) bool {
 func (j *journal) noteResult(t *Tx, seen Progress, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.hasCommitsTable = t.has(revisionServerCommits)
 	if errors.Is(err, errLoss) && t.behind && j.loss == nil { // without behind, errLoss was about an earlier loss
 		j.loss = &Loss{Since: TimeOf(t.Counters[ownPrefix+LockStates]), Until: seen.at}
 	}

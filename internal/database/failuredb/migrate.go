@@ -1,7 +1,10 @@
 package failuredb
 
-// The schema of the failure store has two numbers, both stored as counters. The version changes with a migration that
-// older programs cannot work with. The revision changes with one that only adds.
+// The counter "version" says which form the tables and their records have. Each transaction of every release checks it
+// first, so raising it shuts out the programs that would misread the store, even those that are running.
+//
+// The migration files have numbers of their own. They are only looked at while the version is too low, so a new one
+// needs a new version.
 
 import (
 	"context"
@@ -9,80 +12,78 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Version is the version of the tables, and of the records in them, that this program works with. Its transactions fail
-// on any other.
-const Version = 1
+// Version is the version that this program works with. Its transactions fail on any other.
+const Version = 2
 
-// A migration that only adds leaves the version alone, and sets the revision to its own number. Older programs ignore
-// that. Code that needs a revision must also work without it, because a role may not be allowed to migrate.
-const (
-	revisionServerCommits = 2
-	revisionSourceQueues  = 3
-	revisionHeldItems     = 4
+const counterVersion = "version"
 
-	latestRevision = revisionHeldItems
-)
-
-const (
-	counterVersion  = "version"
-	counterRevision = "revision"
-)
-
-// PendingMigration tells a person what to do if [Tx.Migrated] stays false.
-const PendingMigration = "the failure store lacks a table of this release, so plans leave held messages out. With an older store, queues cannot be followed or paused, " +
-	"and with several serves a failover's loss may go unnoticed: " +
-	"run holdfast store migrate with a role that may create tables"
-
-func (t *Tx) has(revision int64) bool { return t.Counters[counterRevision] >= revision }
-
-// Migrated reports whether the store has all migrations of this program.
-func (t *Tx) Migrated() bool { return t.has(latestRevision) }
-
-// HasSourceQueues reports whether the store has the tables about the queues that consumers read: their states, the
-// controls that operators have set, and their consumers' replicas.
-func (t *Tx) HasSourceQueues() bool { return t.has(revisionSourceQueues) }
-
-// HasHeldItems reports whether the store has the table in which a plan (a bulk operation, such as a replay) lists
-// messages that are still held on the broker.
-func (t *Tx) HasHeldItems() bool { return t.has(revisionHeldItems) }
+// ErrNotMigrated is the [store.ErrSchema] of a store that needs [DB.Migrate].
+var ErrNotMigrated error = versionError(1)
 
 // versionError is the version of a store that this program cannot use.
 type versionError int64
 
 func (have versionError) Error() string {
-	return fmt.Sprintf("the failure store has version %d, and this program works with version %d: use the same Holdfast as the newest holdfast serve", int64(have), Version)
+	remedy := "use the same Holdfast as the newest holdfast serve"
+	if have < Version {
+		remedy = "upgrade holdfast serve, or run holdfast store migrate. After that, older releases cannot use the store"
+	}
+	return fmt.Sprintf("the failure store has version %d, and this program works with version %d: %s", int64(have), Version, remedy)
 }
 
 func (versionError) Unwrap() error { return store.ErrSchema }
 
-// Check returns [ErrNoStore] or [store.ErrSchema], unless this program can use the store.
+// checkVersion returns an error unless the store has this program's version.
+func (t *Tx) checkVersion() error {
+	if have := t.Counters[counterVersion]; have != Version {
+		return versionError(have)
+	}
+	return nil
+}
+
+// Check returns [ErrNoStore], [ErrNotMigrated] or another [store.ErrSchema], unless this program can use the store.
 func (d DB) Check(ctx context.Context) error {
 	return d.Read(ctx, "checking the failure store", func(*Tx) error { return nil })
 }
 
-// Migrate creates the store, or updates it. If the role may not do that but the store is usable as it is, Migrate
-// returns nil.
-func (d DB) Migrate(ctx context.Context, files fs.FS) error {
-	migrated := false
-	err := d.Read(ctx, "checking the failure store", func(t *Tx) error {
-		migrated = t.Migrated()
-		return nil
+// ReadBeforeMigration is a [DB.Read] that also works on a store which needs [DB.Migrate]. fn may only read what no
+// migration adds or changes.
+func (d DB) ReadBeforeMigration(ctx context.Context, doing string, fn func(*Tx) error) error {
+	t := &Tx{acceptsUnmigrated: true}
+	return t.classify(sqldb.Read(ctx, d.Tables, doing, t.withCounters(fn)))
+}
+
+// Migrate creates the store, or brings it to [Version]. It applies the pending files, raises the version and calls
+// convert in one transaction, which has all locks. convert gets the [DB.Identity] from before the change of version.
+func (d DB) Migrate(ctx context.Context, files fs.FS, convert func(t *Tx, formerIdentity string)) error {
+	checked := d.Check(ctx)
+	exists := errors.Is(checked, ErrNotMigrated)
+	if !exists && !errors.Is(checked, ErrNoStore) {
+		return checked
+	}
+	if err := d.Tables.Verify(ctx); err != nil { // a write to a damaged file may destroy what a rescue could read
+		return err
+	}
+	if err := d.Standbys.Refresh(ctx); err != nil { // convert may ask for the timeline
+		return err
+	}
+	err := d.Tables.Migrate(ctx, files, []string{LockArrivals, LockSources, LockStates}, func(statements sqldb.Tx) error {
+		t := &Tx{Tx: statements}
+		t.loadCounters()
+		if err := t.checkVersion(); !errors.Is(err, ErrNotMigrated) { // another process was faster
+			return err
+		}
+		formerIdentity := d.Identity(t)
+		t.SetCounter(counterVersion, Version)
+		convert(t, formerIdentity)
+		return t.err
 	})
-	usable := err == nil
-	if migrated {
-		return err
-	}
-	migrationMayHelp := usable || errors.Is(err, ErrNoStore) || errors.Is(err, store.ErrSchema)
-	if !migrationMayHelp {
-		return err
-	}
-	err = d.Tables.Migrate(ctx, files)
-	refusedButUsable := usable && errors.Is(err, store.ErrRefused)
-	if err == nil || refusedButUsable {
-		return d.Check(ctx)
+	if exists && errors.Is(err, store.ErrRefused) {
+		return fmt.Errorf("the failure store is not migrated: run holdfast store migrate with a role that owns its tables, and may create more: %w", err)
 	}
 	return err
 }

@@ -2,36 +2,24 @@ package failuredb
 
 // Each server (a process of holdfast serve) stores a record with each heartbeat, and removes it at a clean stop. From a
 // record that was left behind, the next server works out whether a failover or a restore may have lost commits.
-//
-// Servers of older releases keep no record, and only write [CounterServedAt]. So a value of that counter that matches
-// no record reveals one of them.
 
 import (
 	"strings"
 	"time"
 )
 
-// CounterServedAt is the time of the last heartbeat of any server. The servers of every release write it.
+// CounterServedAt is the time of the last heartbeat of any server.
 const CounterServedAt = "served_at"
 
-// StopBackdating is subtracted from the time that a server writes to [CounterServedAt] at a clean stop, in every
-// release. So a value that is younger than this is a heartbeat, and not a stop.
+// StopBackdating is subtracted from the time that a server writes to [CounterServedAt] at a clean stop. So a value that
+// is younger than this is a heartbeat, and not a stop.
 const StopBackdating = 12 * time.Second
 
-// OlderServer is the one id under which newer servers keep a record on behalf of all servers of older releases. Those
-// do not wait for standbys.
-const OlderServer = "older"
-
-// A record is stored as three counters, because it must also work in a store that lacks the newer tables. The server's
-// id follows each prefix.
+// A record is stored as three counters, which every transaction loads anyway. The server's id follows each prefix.
 const (
 	prefixRunning  = "running "
 	prefixTimeline = "timeline "
 	prefixCoverage = "coverage "
-
-	// counterExplained keeps the value of CounterServedAt when the record of its writer is removed. Otherwise that value
-	// would seem to come from an older server.
-	counterExplained = "explained_at"
 )
 
 // Coverage says which commits of a server outlast a failover.
@@ -75,36 +63,7 @@ func (t *Tx) SaveServer(s Server) {
 	}
 }
 
-// RemoveServer removes a record, and sets counterExplained if its server was the last to write [CounterServedAt]. If
-// that server still runs, its next heartbeat adds the record again.
+// RemoveServer removes a record. If its server still runs, the next heartbeat adds the record again.
 func (t *Tx) RemoveServer(id string) {
-	if at := t.Counters[CounterServedAt]; id != OlderServer && at == t.Counters[prefixRunning+id] {
-		t.SetCounter(counterExplained, at)
-	}
-	names := []string{prefixRunning + id, prefixTimeline + id, prefixCoverage + id}
-	t.Exec(`DELETE FROM {counters} WHERE name = ANY($1)`, names)
-	for _, name := range names {
-		delete(t.Counters, name)
-	}
-}
-
-// OlderServerWroteLast reports whether [CounterServedAt] is the heartbeat or the stop of an [OlderServer].
-func (t *Tx) OlderServerWroteLast() bool {
-	at := t.Counters[CounterServedAt]
-	for id, s := range t.Servers() {
-		if id != OlderServer && s.At.UnixMicro() == at {
-			return false
-		}
-	}
-	return at != t.Counters[counterExplained]
-}
-
-// OlderServerRuns reports whether an [OlderServer] has sent a heartbeat within [StopBackdating]. Its last one is in
-// [CounterServedAt], or, if a newer server has overwritten that, in the record kept on its behalf.
-func (t *Tx) OlderServerRuns() bool {
-	at := t.Servers()[OlderServer].At
-	if t.OlderServerWroteLast() {
-		at = TimeOf(t.Counters[CounterServedAt])
-	}
-	return t.Now.Sub(at) < StopBackdating
+	t.DeleteCounters(prefixRunning+id, prefixTimeline+id, prefixCoverage+id)
 }

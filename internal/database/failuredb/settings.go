@@ -16,18 +16,16 @@ import (
 // The kinds of rows in the table settings. The list is closed: new state gets a table or a column.
 const (
 	SettingPolicy    = "policy"    // the rules that all users of the store obey, such as what is masked
-	SettingTeams     = "teams"     // who has which queues; an older release would drop them from the policy
+	SettingTeams     = "teams"     // who has which queues
 	SettingSizes     = "sizes"     // the bytes of the stored messages, by source queue
 	SettingExpiring  = "expiring"  // what retention will remove soon, by source queue
 	SettingIncidents = "incidents" // the list of incidents
 	SettingBrakes    = "brakes"    // the signs that consumers have paused themselves, because most messages fail
 	SettingReceipts  = "box"       // names the queue in which consumers report the outcomes of replayed messages
-	SettingIdentity  = "identity"  // the database's identity, by which older releases notice a restore
 
 	// These begin a name, and an id follows. The names are stored, so their separators must stay as they are.
 	PrefixNotes      = "notes "       // the notes on a group of similar failures
 	PrefixEvent      = "event "       // the queues that an event of the audit log concerns
-	PrefixPlan       = "plan "        // a backup of some fields of a plan, which is a bulk operation such as a replay
 	PrefixNotified   = "notified "    // the state of one receiver of notifications
 	PrefixBrokerID   = "broker_id_"   // the id of the broker with that name
 	PrefixSpaceProbe = "room_"        // a filler that tests whether a full database has room again
@@ -41,7 +39,6 @@ type EraseRule int
 const (
 	ScrubTexts     EraseRule = iota // scrub its texts; the default, also for a kind that this program does not know
 	ScrubWithGroup                  // scrub it like its group of failures, which may or may not concern the person
-	ScrubWithPlan                   // scrub it like its plan, in the same way
 	KeepWhole                       // leave it alone: a changed name could unmask data, or take a queue from its team
 )
 
@@ -59,10 +56,8 @@ var settingKinds = []settingKind{
 	{name: SettingIncidents, erase: ScrubTexts},
 	{name: SettingBrakes, erase: ScrubTexts},
 	{name: SettingReceipts, erase: ScrubTexts},
-	{name: SettingIdentity, erase: ScrubTexts},
 	{name: PrefixNotes, prefix: true, erase: ScrubWithGroup},
 	{name: PrefixEvent, prefix: true, erase: KeepWhole},
-	{name: PrefixPlan, prefix: true, erase: ScrubWithPlan},
 	{name: PrefixNotified, prefix: true, erase: ScrubTexts},
 	{name: PrefixBrokerID, prefix: true, erase: ScrubTexts},
 	{name: PrefixSpaceProbe, prefix: true, erase: ScrubTexts},

@@ -15,31 +15,25 @@ type Tx struct {
 	Counters map[string]int64
 	Now      time.Time
 
-	err error // see [Tx.Fail]
+	err               error // see [Tx.Fail]
+	acceptsUnmigrated bool  // see [DB.ReadBeforeMigration]
 
 	// These serve the [journal], by which a process of holdfast serve notices that the database has lost its commits.
 	server, lock               string // the process's id and the lock that it holds; only set in its writes
-	expectsOwnCommits          bool   // the last write found the optional table server_commits
 	requiresDurability, behind bool   // see [Tx.RequireDurable] and [journal.detectLoss]
 }
 
 const countersSQL = `SELECT name, n, {now} FROM {counters}`
 
-// loadCounters fills t.Counters and t.Now. If t.server is set, it adds that process's rows of server_commits. Those
-// need a second statement if only the counters can tell whether that table exists.
+// loadCounters fills t.Counters and t.Now. If t.server is set, it adds that process's rows of server_commits.
 func (t *Tx) loadCounters() {
+	query := countersSQL
+	var args []any
+	if t.server != "" {
+		query += " UNION ALL " + ownCommitsSQL
+		args = []any{t.server}
+	}
 	t.Counters = map[string]int64{}
-	if t.expectsOwnCommits {
-		t.addCounters(countersSQL+" UNION ALL "+ownCommitsSQL, t.server)
-		return
-	}
-	t.addCounters(countersSQL)
-	if t.server != "" && t.has(revisionServerCommits) {
-		t.addCounters(ownCommitsSQL, t.server)
-	}
-}
-
-func (t *Tx) addCounters(query string, args ...any) {
 	var name string
 	var n int64
 	t.Each(query, args, []any{&name, &n, (*Micros)(&t.Now)}, func() { t.Counters[name] = n })
@@ -59,6 +53,14 @@ func (t *Tx) SharesRoundTrips() bool { return sqldb.SharesRoundTrips(t.Tx) }
 func (t *Tx) SetCounter(name string, n int64) {
 	t.Counters[name] = n
 	t.Upsert(Row{Table: "counters", Key: "name", Replace: "n"}, name, n)
+}
+
+// DeleteCounters removes those of the counters that exist.
+func (t *Tx) DeleteCounters(names ...string) {
+	t.Exec(`DELETE FROM {counters} WHERE name = ANY($1)`, names)
+	for _, name := range names {
+		delete(t.Counters, name)
+	}
 }
 
 // NextID adds one to a counter, and returns it.

@@ -48,11 +48,6 @@ type Set struct {
 
 	// Schema is created if it is missing. PostgreSQL only; empty for none.
 	Schema string
-
-	// NoLock migrates on PostgreSQL without the usual advisory lock. That lock belongs to a session, and behind a
-	// connection pooler the unlock may reach another session, so that it is never released. Without it, processes race,
-	// as on SQLite, and the loser tries again. So each migration must fail if it is applied twice.
-	NoLock bool
 }
 
 // Up applies all pending migrations.
@@ -128,7 +123,7 @@ func (s Set) provider(db *sql.DB) (*goose.Provider, error) {
 		goose.WithDisableGlobalRegistry(true), // the user's own migrations are not ours to run
 		goose.WithLogger(goose.NopLogger()),
 	}
-	if s.Dialect == Postgres && !s.NoLock {
+	if s.Dialect == Postgres {
 		options = append(options, goose.WithSessionLocker(advisoryLocker{lockKey(s.Versions)}))
 	}
 	return goose.NewProvider(database.Dialect(s.Dialect), db, templateFS{s.Files, s.Values}, options...)

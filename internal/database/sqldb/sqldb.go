@@ -21,9 +21,12 @@ import (
 // DB runs transactions on the tables of one failure store. Its errors wrap those of package store, such as
 // [store.ErrBusy].
 type DB interface {
-	// Migrate applies the migrations in files, which are templates with these variables: Table and Index are the
-	// prefixes of names, Key and Bytes are column types, and Postgres is empty on other databases.
-	Migrate(ctx context.Context, files fs.FS) error
+	// Migrate applies the pending migrations in files, and then runs fn. Both are one transaction, during which nobody
+	// else writes under any of the locks.
+	//
+	// The files are templates with these variables: Table and Index are the prefixes of names, Key and Bytes are column
+	// types, and Postgres is empty on other databases.
+	Migrate(ctx context.Context, files fs.FS, locks []string, fn func(Tx) error) error
 
 	// Verify looks for damage that transactions would only meet later. It may read the whole
 	// database. Call it again after an error.
@@ -40,8 +43,8 @@ type DB interface {
 // Identifier is a DB that can tell its tables from a restored copy of them.
 type Identifier interface {
 	// Identity differs in a restored dump or a copied file, but not in a snapshot or on a standby.
-	// It is empty if it is not known.
-	Identity(ctx context.Context) (string, error)
+	// It is empty if it is not known. A transaction that changes the store's version may change it too.
+	Identity(tx Tx) string
 }
 
 // StatementReader is a DB that can run one query without a transaction, which saves the statements that begin and end

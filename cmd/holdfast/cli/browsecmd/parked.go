@@ -2,11 +2,13 @@ package browsecmd
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // holdfast parked lists failed messages: those that a Holdfast consumer has parked in a queue of its own, dead letters,
@@ -140,6 +142,9 @@ func (f *parkedFlags) chooseStore(ctx context.Context, r *cmdutil.Runtime, req *
 		return nil, nil
 	}
 	store, err := f.queueFlags.Store.Open(ctx, r)
+	if errors.Is(err, failuredb.ErrNotMigrated) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, nil // The command goes on, and then reports that no broker is named.
 	}

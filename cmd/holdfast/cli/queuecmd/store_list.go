@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -43,11 +42,8 @@ func (f *queueFlags) list(ctx context.Context, store *storesession.Session, _ []
 	if !store.Snapshot.Served {
 		store.Warnf("no holdfast serve is running, so nothing follows the queues")
 	}
-	if store.Snapshot.MigrationPending {
-		store.Warnf("%s", failuredb.PendingMigration)
-	}
 	if len(all) == 0 {
-		return cmdutil.Incomplete("no state is known: no serve of this release has looked at such a queue yet")
+		return cmdutil.Incomplete("no state is known: no serve has looked at such a queue yet")
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
@@ -50,15 +51,19 @@ type Options struct {
 // optionalStoreTimeout is how long a command waits for a database server that it may not need.
 const optionalStoreTimeout = 2 * time.Second
 
-// Open connects to the broker, and to the failure store if one is configured. A store that cannot be opened is an error
+// Open connects to the broker, and to the failure store if one is configured. A store that cannot be reached is an error
 // only later, if it turns out to have the messages. Defer [Session.Close].
 func Open(ctx context.Context, r *cmdutil.Runtime, flags *Flags, options Options) (*Session, error) {
 	s := newSession(r, flags)
 	s.listWithin = options.ListWithin
-	s.restoreSIGPIPE = cmdutil.CatchSIGPIPE()
 	if !flags.NoStore {
 		s.Broker.openStoreBriefly(ctx)
 	}
+	// Going on without this store would show the values that it hides, and keep a move out of its audit log.
+	if err := s.Broker.StoreErr; errors.Is(err, failuredb.ErrNotMigrated) {
+		return nil, fmt.Errorf("%w\nto work on the broker alone, give --no-store", err)
+	}
+	s.restoreSIGPIPE = cmdutil.CatchSIGPIPE()
 	if err := s.connect(ctx, options); err != nil {
 		if store := s.Broker.Store; store != nil {
 			store.Close()

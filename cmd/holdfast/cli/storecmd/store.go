@@ -3,6 +3,7 @@ package storecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -54,9 +55,6 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 			}
 			printStatus(session, problems)
 			session.WarnOfLeftOut() // of failed messages that the store does not have
-			if session.Snapshot.MigrationPending {
-				session.Notef("%s", failuredb.PendingMigration)
-			}
 			if len(problems) > 0 {
 				return cmdutil.Incomplete(strings.Join(problems, "\n"))
 			}
@@ -97,41 +95,44 @@ func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
-	var db storesession.Flags
+	db := storesession.Flags{OnlyStates: true} // the file of a serve that only watches needs it too
 	cmd := &cobra.Command{
 		Use:     "migrate",
 		Example: "  holdfast store migrate",
-		Short:   "Add this release's tables to the store, if the role of serve may not; running serves go on",
-		Long: "Store migrate adds this release's tables to the failure store. You need it only if the role of serve\n" +
-			"may not create tables. Running serves go on. For the outbox and the inbox, use holdfast migrate.",
+		Short:   "Update the failure store to this release's version, as serve does when it starts",
+		Long: "Store migrate updates the failure store to this release's version, in one transaction. Serve does the\n" +
+			"same when it starts. So you need this command only if the role of serve may not migrate, or to use the\n" +
+			"store before serve runs, as after a restore. Older releases cannot use the store afterwards, so stop\n" +
+			"their serves first. For the outbox and the inbox, use holdfast migrate.",
 		Args: cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {
-			store, err := session.Database("store migrate", "")
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			session, err := db.Connect(cmd.Context(), r)
 			if err != nil {
 				return err
 			}
-			before, err := store.BriefStatus(ctx)
-			if err != nil {
-				return err
-			}
-			if !before.MigrationPending {
-				return session.ReportAction("migrate", "", "nothing was changed: the failure store is up to date")
-			}
-			if err := store.Migrate(ctx); err != nil {
-				return err
-			}
-			after, err := store.BriefStatus(ctx)
-			if err != nil {
-				return err
-			}
-			if after.MigrationPending { // Migrate returns no error if the role may not create tables
-				return cmdutil.Incomplete("the database has refused the migration: use a role that may create tables in the store's schema")
-			}
-			return session.ReportAction("migrate", "", "this release's tables were added: the failure store is up to date")
-		}),
+			defer session.Close()
+			return migrate(cmd.Context(), session)
+		},
 	}
 	db.Add(cmd)
 	return cmd
+}
+
+func migrate(ctx context.Context, session *storesession.Session) error {
+	store, err := session.Database("store migrate", "")
+	if err != nil {
+		return err
+	}
+	switch err := store.Check(ctx); {
+	case err == nil:
+		return session.ReportAction("migrate", "", "nothing was changed: the failure store is up to date")
+	case !errors.Is(err, failuredb.ErrNotMigrated): // a mistyped database must not get a new, empty store
+		return err
+	}
+	if err := store.Migrate(ctx); err != nil {
+		return err
+	}
+	return session.ReportAction("migrate", "", fmt.Sprint("the failure store was migrated to version ", failuredb.Version))
 }
 
 func printStatus(session *storesession.Session, problems []string) {

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -60,7 +61,7 @@ func (f *rescueFlags) run(ctx context.Context, r *cmdutil.Runtime, file, folder 
 	}
 	defer db.Close()
 	s := failures.New(db)
-	if err := s.Check(ctx); err != nil {
+	if err := s.Check(ctx); err != nil && !errors.Is(err, failuredb.ErrNotMigrated) {
 		return explainUnrescuable(err)
 	}
 	if err := os.Mkdir(folder, 0o700); err != nil {

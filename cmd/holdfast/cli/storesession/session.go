@@ -99,8 +99,8 @@ func fileExists(name string) bool {
 // IsSQLite reports whether url names a SQLite file.
 func IsSQLite(url string) bool { return strings.HasPrefix(url, "sqlite:") }
 
-// Open opens an existing store, and creates nothing. The caller closes the session.
-func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) {
+// Connect is [Flags.Open] without reading the store, so the session has no Snapshot and no Scope.
+func (f *Flags) Connect(ctx context.Context, r *cmdutil.Runtime) (*Session, error) {
 	config, err := f.Resolve(r)
 	if err != nil {
 		return nil, err
@@ -113,6 +113,15 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 	}
 	s := &Session{printer: printer{Runtime: r, flags: f.StoreFlags}, Close: func() {}}
 	if err := s.connect(ctx, config); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Open opens an existing store, and creates nothing. The caller closes the session.
+func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) {
+	s, err := f.Connect(ctx, r)
+	if err != nil {
 		return nil, err
 	}
 	if s.Snapshot, err = s.Status(ctx); err != nil {

@@ -4,11 +4,7 @@ package upgrade
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"net/http/httptest"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,7 +17,7 @@ import (
 func (k *kafkaDeployment) rollUnderLoad(previous string) {
 	const partitions = 6
 	k.createTopic(kafkaTopic, partitions, nil)
-	service := &detourService{calls: map[string][]string{}, history: map[string]string{}}
+	service := newDetourService()
 	endpoint := httptest.NewServer(service)
 	k.t.Cleanup(endpoint.Close)
 	started := 0
@@ -51,11 +47,7 @@ func (k *kafkaDeployment) rollUnderLoad(previous string) {
 	stop := start(previous)
 	testenv.Eventually(k.t, waitTimeout, "all records are done", func() bool { return service.reached("done") == sent })
 	stop()
-	for body, calls := range service.calls {
-		if want := []string{"1/0", "2/0", "2/1", "1/0"}; !slices.Equal(calls, want) {
-			k.t.Fatalf("record %s had the attempts and laps %v, want %v:%s", body, calls, want, service.history[body])
-		}
-	}
+	service.check(k.t)
 	k.t.Logf("%d records", sent)
 }
 
@@ -76,39 +68,4 @@ func (k *kafkaDeployment) startLoad(partitions int) (stop func() (sent int)) {
 		}
 	}()
 	return func() int { return <-total }
-}
-
-var detourVerdicts = []string{"retry", "hold", "park", "done"}
-
-// detourService gives each body the detourVerdicts in turn.
-type detourService struct {
-	mu    sync.Mutex
-	calls map[string][]string // ATTEMPT/LAP by body
-
-	history map[string]string // for a failure's report
-}
-
-func (s *detourService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(r.Body)
-	if err != nil || r.Method != http.MethodPost {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	earlier := s.calls[string(body)]
-	s.calls[string(body)] = append(earlier, r.Header.Get("Holdfast-Attempt")+"/"+r.Header.Get("Holdfast-Lap"))
-	s.history[string(body)] += fmt.Sprintf("\n%s %s %v", time.Now().UTC().Format(time.StampMilli), r.URL.Path, r.Header)
-	w.Header().Set("Holdfast-Verdict", detourVerdicts[min(len(earlier), len(detourVerdicts)-1)])
-}
-
-// reached counts the bodies that have got a verdict.
-func (s *detourService) reached(verdict string) (n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, calls := range s.calls {
-		if len(calls) > slices.Index(detourVerdicts, verdict) {
-			n++
-		}
-	}
-	return n
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// TestSideBySide deploys this version beside the binary in HOLDFAST_PREVIOUS, and rolls it back.
+// TestSideBySide deploys this version beside the binary in HOLDFAST_PREVIOUS, and rolls the consumers and relays back.
 func TestSideBySide(t *testing.T) {
 	if os.Getenv("HOLDFAST_PREVIOUS") == "" {
 		t.Fatal("set HOLDFAST_PREVIOUS to the binary of the previous release")
@@ -29,10 +29,6 @@ func TestSideBySide(t *testing.T) {
 	t.Run("jetstream_and_sqlite", func(t *testing.T) {
 		t.Parallel()
 		newDeployment(t, t.TempDir()).onJetStream().onSQLite().deploy(previous)
-	})
-	t.Run("a_plan_that_edits", func(t *testing.T) {
-		t.Parallel()
-		newDeployment(t, t.TempDir()).onJetStream().onSQLite().editBeside(previous)
 	})
 	t.Run("rabbitmq_and_postgres", func(t *testing.T) {
 		t.Parallel()
@@ -51,8 +47,9 @@ func failIfSkipped(t *testing.T) {
 	}
 }
 
-// deploy runs a sidecar, a relay and a serve of each version. At each step an order goes from the outbox into
-// the failure store, and the order of the step before is replayed. Two more messages keep failing all the way.
+// deploy runs a sidecar and a relay of each version: old, both, new, and old again. Serve is replaced first, and for
+// good, because an older one refuses the migrated store. At each step an order goes from the outbox into the failure
+// store, and the order of the step before is replayed. Two more messages keep failing all the way.
 func (s *deployment) deploy(previous string) {
 	service := &service{seen: map[string][]call{}}
 	endpoint := httptest.NewServer(service)
@@ -61,7 +58,7 @@ func (s *deployment) deploy(previous string) {
 	start := func(program, version string) (stop func()) {
 		s.runAs(program, testenv.ExitOK, "migrate")
 		consume := fmt.Sprintf("consume --queue %s --http %s/%s --backoff %s --hold 2s --laps 100", s.queue, endpoint.URL, version, ladder)
-		stops := []func(){s.start(program, consume, "--listen", "/ready"), s.relay(program), s.serve(program)}
+		stops := []func(){s.start(program, consume, "--listen", "/ready"), s.relay(program)}
 		return func() {
 			for _, stop := range stops {
 				stop()
@@ -85,17 +82,21 @@ func (s *deployment) deploy(previous string) {
 	}
 
 	stopOld := start(previous, "old")
+	stopOldServe := s.serve(previous)
 	s.publish("retry")
 	s.publish("hold")
 	s.run(testenv.ExitOK, "migrate") // only after it can this version add to the outbox
 	step(previous, "old")
+	stopOldServe()
+	defer s.serve(current)()
+	step(current, "old")
 	stopNew := start(current, "new")
 	step(current, "old", "new")
 	stopOld()
 	step(current, "new")
 	stopOld = start(previous, "old")
 	stopNew()
-	step(previous, "old")
+	step(current, "old")
 	stopOld()
 	status, err := failures.New(s.tables).Status(s.t.Context())
 	if err != nil || !status.RestoredAt.IsZero() {

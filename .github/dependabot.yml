@@ -2,7 +2,7 @@ version: 2
 updates:
   - package-ecosystem: gomod
     # Not test/foreign: it tests against chosen versions of other libraries.
-    directories: [/, /bench/kafka, /bench/network, /bench/outbox, /bench/scorecard, /contrib/hfwatermill, /deploy, /docs/media, /release, /test/awssqs, /test/compat, /test/console, /test/demo, /test/neighbours, /test/watermill]
+    directories: [/, /bench/kafka, /bench/network, /bench/outbox, /bench/scorecard, /contrib/hfwatermill, /deploy, /docs/media, /release, /test/awssqs, /test/console, /test/demo, /test/neighbours, /test/watermill]
     schedule:
       interval: weekly
     cooldown:

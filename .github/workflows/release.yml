@@ -35,7 +35,6 @@ jobs:
         run: |
           minor=$(echo "$VERSION" | cut -d. -f1,2)
           test -d "test/upgrade/testdata/$minor"
-          test -d "test/compat/testdata/releases/$minor"
       - uses: ./.github/actions/debian
         with:
           cache: "false"

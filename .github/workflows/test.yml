@@ -31,7 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the examples of earlier releases
+          fetch-depth: 0 # the programs and the sidecar of the last release
           persist-credentials: false
       - uses: ./.github/actions/debian
       - run: make --keep-going test test-servers

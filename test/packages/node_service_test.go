@@ -63,13 +63,6 @@ func TestNodeBrokenProgramExitsAndLogsOnlyJSON(t *testing.T) {
 	}
 }
 
-func TestNodeProgramOfAReleaseCompilesAndRuns(t *testing.T) {
-	p := newSourceProject(t, node)
-	dir := p.copyPrograms(nodePrograms)
-	p.start(typeScriptCompiler, "--strict", "--skipLibCheck", "--module", "node16", "--types", "node", dir+"/released.ts").wantExit(0)
-	p.start(dir + "/released.js").wantExit(0)
-}
-
 func TestNodeTypesRefuseMistakes(t *testing.T) {
 	p, dir := newNodeProject(t, nodePrograms)
 	p.start(typeScriptCompiler, "--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--types", "node", dir+"/types.ts").wantExit(0)

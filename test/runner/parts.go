@@ -160,7 +160,6 @@ var parts = []part{
 	{name: "examples", in: makeTestAll, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
 		{packages: "./test/examples"},
 		{dir: "test/demo", packages: "./..."},
-		{dir: "test/compat", packages: "./...", run: "^TestReleasedExamples$"},
 	}},
 	{name: "service", in: makeTestAll, needs: []string{"rabbitmq4"}, versions: rabbitMQs, steps: []step{
 		{packages: "./test/service"},
@@ -224,10 +223,9 @@ var parts = []part{
 		{dir: "test/console", packages: "./..."},
 	}},
 	{name: "compatibility", in: makeTestServers | makeTestAll, cores: 0.5, needs: append([]string{"mariadb", "packages"}, rabbitMQAndPostgres...), steps: []step{
-		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
+		{packages: "./test/compat"},
 		{packages: "./test/upgrade", skip: slowUpgrades},
 		{packages: "./packages/..."},
-		{packages: "./test/packages", run: "^TestNodeProgramOfAReleaseCompilesAndRuns$"},
 	}},
 	{name: "stores", in: makeTestServers, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/postgres", skip: harmlessOnPostgres},

@@ -40,13 +40,13 @@ var phraseReplacer = strings.NewReplacer(
 // fieldFlags maps a field to its flag, where the flag is not just the field's name in lower case with dashes. A key may
 // include the text before the field.
 var fieldFlags = map[string]string{
-	"Config.URL": "broker", "Ladder": "backoff", "Subscription.Rungs": "backoff", "reaper: Interval": "scan",
+	"Config.URL": "broker", "Ladder": "backoff", "Subscription.Rungs": "backoff",
 	"brake: Share": "brake", "brake: Min": "brake-min", "brake: Window": "brake-window", "brake: Probe": "brake-probe",
 }
 
 var (
 	// libraryError matches a line that contains the error of one of Holdfast's libraries, by that library's prefix.
-	libraryError = regexp.MustCompile(`(^|: )(rabbitmq|jetstream|rocketmq|kafka|awssqs|gcppubsub|embedded|holdfast|store|policy|consumer|producer|relay|reaper|brake): `)
+	libraryError = regexp.MustCompile(`(^|: )(rabbitmq|jetstream|rocketmq|kafka|awssqs|gcppubsub|embedded|holdfast|store|policy|consumer|producer|relay|brake): `)
 
 	// quotedOrPlainPart splits a line into its quoted strings and the text between them.
 	quotedOrPlainPart = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|[^"]+`)
@@ -58,8 +58,8 @@ var (
 	//  3. the field's name
 	//  4. an index, if there is one
 	//  5. a following " must", " names" or ":", if there is one
-	goField = regexp.MustCompile(`(^|[ (])((?:(?:policy|consumer|producer|relay|reaper|brake): )?(?:\w*Config|Policy|Subscription|Default)\.|` +
-		`(?:policy|consumer|producer|relay|reaper|brake): )(URL|(?:[A-Z][a-z]+)+)\b(?:\[(\d+)\])?( must| names|:)?`)
+	goField = regexp.MustCompile(`(^|[ (])((?:(?:policy|consumer|producer|relay|brake): )?(?:\w*Config|Policy|Subscription|Default)\.|` +
+		`(?:policy|consumer|producer|relay|brake): )(URL|(?:[A-Z][a-z]+)+)\b(?:\[(\d+)\])?( must| names|:)?`)
 
 	// wordStart matches the start of a later word in a CamelCase name.
 	wordStart = regexp.MustCompile(`([a-z])([A-Z])`)

@@ -190,20 +190,31 @@ func TestMigrate_that_fails_leaves_version_1_whole(t *testing.T) {
 	})
 }
 
+func (s *testStore) migrateInSeveralProcesses() {
+	s.Helper()
+	errs := make([]error, 4)
+	var migrating sync.WaitGroup
+	for i := range errs {
+		migrating.Go(func() { errs[i] = failures.New(s.db).Migrate(s.ctx) })
+	}
+	migrating.Wait()
+	equal(s, "the errors", errs, make([]error, 4))
+	equal(s, "repeated migrations", query[int](s, `SELECT count(*) - count(DISTINCT version_id) FROM {migrations}`), 0)
+}
+
 func TestMigrate_runs_once_for_several_processes(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.startEditAsVersion1()
 		s.undoAddedTables(false)
 		s.setVersion1()
-		errs := make([]error, 4)
-		var migrating sync.WaitGroup
-		for i := range errs {
-			migrating.Go(func() { errs[i] = failures.New(s.db).Migrate(s.ctx) })
-		}
-		migrating.Wait()
-		equal(s, "the errors", errs, make([]error, 4))
-		equal(s, "repeated migrations", query[int](s, `SELECT count(*) - count(DISTINCT version_id) FROM {migrations}`), 0)
+		s.migrateInSeveralProcesses()
 	})
+}
+
+func TestMigrate_creates_one_store_for_several_processes(t *testing.T) {
+	t.Parallel()
+	db := openPostgres(t, testenv.NeedPostgres(t).URL, newSchema(t))
+	(&testStore{TB: t, ctx: t.Context(), db: db}).migrateInSeveralProcesses()
 }
 
 // A server of version 1 has checked the version at the start of its write, and still commits in the old form.

@@ -101,7 +101,7 @@ func (rc *requestContext) storeFor(role Role) *failures.Store {
 		scoped = scoped.WithinSources(isPermitted)
 	}
 	if isPermitted := permittedSourceTest(rc, Operator); isPermitted != nil {
-		scoped = scoped.WithBodiesOfSources(isPermitted)
+		scoped = scoped.WithBodiesOf(isPermitted)
 	}
 	return scoped
 }

@@ -106,7 +106,7 @@ func undoPlan(rc *requestContext) (result actionResult, err error) {
 // announceRelease tells the plans that wait for a new release of a queue's service that one is deployed.
 func announceRelease(rc *requestContext) (actionResult, error) {
 	source := failures.Source{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
-	n, err := rc.scopedStore.Plans.AnnounceReleaseIn(rc.ctx, source, rc.params.text("release"), rc.whoAndWhy())
+	n, err := rc.scopedStore.Plans.AnnounceRelease(rc.ctx, source, rc.params.text("release"), rc.whoAndWhy())
 	return actionResult{Location: "plans", Count: n}, err
 }
 

@@ -17,7 +17,7 @@ import (
 // An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It has three
 // steps. It reads all messages to find those with the value. In one transaction, it deletes them, and scrubs the other
 // tables, which means replacing the value by ***. Then it rewrites the search index, and has the database purge the
-// deleted rows. Start at [Store.EraseByField].
+// deleted rows. Start at [Store.Erase].
 
 // Erasure says what [Store.Erase] has removed, or would remove. It never contains the erased value.
 type Erasure struct {
@@ -27,7 +27,7 @@ type Erasure struct {
 	Cancelled  []int64  `json:"cancelled"`  // open plans that have the value, or one of the messages
 	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
 	Remains    []string `json:"remains"`    // where the value may still be
-	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.EraseAsPreviewed]
+	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.Erase]
 
 	// UnreadableCause says why the Unreadable bodies could not be checked.
 	UnreadableCause string `json:"unreadable_cause,omitempty"`
@@ -50,12 +50,7 @@ type eraser struct {
 }
 
 // PreviewErase returns what [Store.Erase] would do now. It writes nothing.
-func (s *Store) PreviewErase(ctx context.Context, value string) (Erasure, error) {
-	return s.PreviewEraseByField(ctx, "", value)
-}
-
-// PreviewEraseByField returns what [Store.EraseByField] would do now. It writes nothing.
-func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (Erasure, error) {
+func (s *Store) PreviewErase(ctx context.Context, field, value string) (Erasure, error) {
 	e, err := s.findErasable(ctx, field, value)
 	if err != nil {
 		return Erasure{}, err
@@ -70,21 +65,14 @@ func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (E
 
 // Erase deletes each message that has a value, and replaces the value in groups, plans and the audit log.
 // It cannot be undone. If it is interrupted, call it again.
-func (s *Store) Erase(ctx context.Context, value string, by Act) (Erasure, error) {
-	return s.EraseAsPreviewed(ctx, value, "", by)
-}
-
-// EraseAsPreviewed is like [Store.Erase], but returns [ErrConflict] if it would affect other messages or plans than
-// the preview with this hash. An empty hash accepts any.
-func (s *Store) EraseAsPreviewed(ctx context.Context, value, hash string, by Act) (Erasure, error) {
-	return s.EraseByField(ctx, "", value, hash, by)
-}
-
-// EraseByField is like [Store.EraseAsPreviewed], but deletes only the messages in which a field, such as
-// body.customer.id or header.tenant, has the value. The value may then be as short as 42. It is replaced in the groups
-// and plans of these messages, and elsewhere only after the field's name. With an empty field, the value may be
-// anywhere.
-func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by Act) (Erasure, error) {
+//
+// With a field, such as body.customer.id or header.tenant, it deletes only the messages in which that field has the
+// value. The value may then be as short as 42. It is replaced in the groups and plans of these messages, and elsewhere
+// only after the field's name.
+//
+// It returns [ErrConflict] if it would affect other messages or plans than the preview with this hash. An empty hash
+// accepts any.
+func (s *Store) Erase(ctx context.Context, field, value, hash string, by Act) (Erasure, error) {
 	e, err := s.findErasable(ctx, field, value)
 	if err != nil {
 		return Erasure{}, err

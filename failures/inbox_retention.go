@@ -36,7 +36,7 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 			return time.Time{}, false, err
 		}
 		for field, names := range filterFieldsFor(b, sources) {
-			stored, inStore, err := s.Messages.oldestFailureTime(ctx, field, names...)
+			stored, inStore, err := s.Messages.OldestWaiting(ctx, field, names...)
 			switch {
 			case err != nil && !errors.Is(err, ErrNoStore): // a database without the store's tables has no messages
 				return time.Time{}, false, err
@@ -103,16 +103,11 @@ func (s *Store) checkNoParkedElsewhere(ctx context.Context, b triage.Parking, qu
 	return nil
 }
 
-// OldestWaiting returns when the oldest message of these source queues failed for the first time, among those that may
+// OldestWaiting returns when the oldest message of these queues failed for the first time, among those that may
 // still reach a consumer. Discarded ones count, because a discard can be undone. An inbox must keep its records since
 // then, to recognise a replay of a message that it has already processed. Without queues, all queues count.
-func (ms Messages) OldestWaiting(ctx context.Context, queues ...string) (at time.Time, found bool, err error) {
-	return ms.oldestFailureTime(ctx, "queue", queues...)
-}
-
-// oldestFailureTime is [Messages.OldestWaiting] for a field of the filter: "queue" for source queues, or "place" for
-// the queues from which the store has taken the messages.
-func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
+// field is "queue" if these are source queues, or "place" if the store has taken the messages from them.
+func (ms Messages) OldestWaiting(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
 	f := Filter("state:waiting state:sent state:retrying state:no_news state:discarded state:returned")
 	for _, queue := range queues {
 		f = f.And(field, queue)

@@ -53,7 +53,7 @@ func TestAStoppedPlanContinuesDespiteFailures(t *testing.T) {
 	check(store.Plans.StartAfterRelease(ctx, plan.ID, by))
 	await(failures.Paused, 0)
 	for queue, want := range map[string]int64{"other": 0, "orders": 1} {
-		if n, err := store.Plans.AnnounceRelease(ctx, queue, "next", by); n != want || err != nil {
+		if n, err := store.Plans.AnnounceRelease(ctx, failures.Source{Queue: queue}, "next", by); n != want || err != nil {
 			t.Fatalf("a release of %s reached %d plans: %v", queue, n, err)
 		}
 	}

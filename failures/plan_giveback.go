@@ -18,13 +18,9 @@ import (
 
 // GiveBack returns the waiting messages that match to the queues from which the store took them, and returns the plans
 // that did it. No server may drain these queues meanwhile. A queue that has no more waiting messages in the store loses
-// its flag as drained: see [broker.Drainer]. If GiveBack is interrupted, call it again.
-func (s *Server) GiveBack(ctx context.Context, f Filter, by Act) (plans []Plan, err error) {
-	return s.GiveBackAccepting(ctx, f, nil, by)
-}
-
-// GiveBackAccepting is [Server.GiveBack] with [Request].AcceptRisks.
-func (s *Server) GiveBackAccepting(ctx context.Context, f Filter, risks []string, by Act) (plans []Plan, err error) {
+// its flag as drained: see [broker.Drainer]. If GiveBack is interrupted, call it again. risks are those of
+// [Request].AcceptRisks.
+func (s *Server) GiveBack(ctx context.Context, f Filter, risks []string, by Act) (plans []Plan, err error) {
 	if err := s.store.CatchUp(ctx); err != nil {
 		return nil, err
 	}

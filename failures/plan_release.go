@@ -58,13 +58,8 @@ func (p *Plan) PausedForRelease() bool { return p.AwaitsRelease && p.Stage == Pa
 
 // AnnounceRelease reports that a release of a queue's consumer is deployed, to the plans that wait for one. It returns
 // for how many plans that release is new. They keep waiting while a server sees a consumer with an old release.
-func (ps Plans) AnnounceRelease(ctx context.Context, queue, release string, by Act) (plans int64, err error) {
-	return ps.AnnounceReleaseIn(ctx, Source{Queue: queue}, release, by)
-}
-
-// AnnounceReleaseIn is [Plans.AnnounceRelease] for the queue of one broker. An empty Broker means each broker on which
-// the caller may see the queue.
-func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string, by Act) (plans int64, err error) {
+// An empty Broker means each broker on which the caller may see the queue.
+func (ps Plans) AnnounceRelease(ctx context.Context, in Source, release string, by Act) (plans int64, err error) {
 	if in.Queue == "" || strings.TrimSpace(release) == "" || release != sanitize(release, maxName) {
 		return 0, errorf(ErrInvalid, "name a queue, and a release of at most %d bytes", maxName)
 	}

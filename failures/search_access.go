@@ -1,23 +1,14 @@
 package failures
 
 import (
-	"slices"
-
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// WithBodiesOf returns a view of the store for a person who may read the bodies and headers of only these source
-// queues. On other queues, a filter with a comparison or with a wildcard in a word is an [ErrOutside], because repeated
-// searches could spell out a value. Plans and the audit log hide the values that their filters compare.
-func (s *Store) WithBodiesOf(queues ...string) *Store {
-	if slices.Contains(queues, "*") {
-		return s
-	}
-	return s.WithBodiesOfSources(matchingQueues(queues))
-}
-
-// WithBodiesOfSources is [Store.WithBodiesOf] for the queues that a function accepts, as in [Store.WithinSources].
-func (s *Store) WithBodiesOfSources(has func(Source) bool) *Store {
+// WithBodiesOf returns a view of the store for a person who may read the bodies and headers of only the source
+// queues that has accepts, as in [Store.WithinSources]. On other queues, a filter with a comparison or with a wildcard
+// in a word is an [ErrOutside], because repeated searches could spell out a value. Plans and the audit log hide the
+// values that their filters compare.
+func (s *Store) WithBodiesOf(has func(Source) bool) *Store {
 	db := s.db
 	db.bodies = &queueScope{includes: has, outer: db.bodies}
 	return storeOn(db)

@@ -15,18 +15,6 @@ import (
 
 const tagName = "holdfast-name"
 
-// CheckQueueName refuses a name such as shop/orders if shop-orders exists without the tag for it. A caller can thus
-// avoid taking one queue's failed messages for another's.
-func (b *Broker) CheckQueueName(ctx context.Context, queue string) error {
-	if !hasSlash(queue) {
-		return nil
-	}
-	if _, err := b.urlOf(ctx, queue); !errors.Is(err, broker.ErrMissing) {
-		return err
-	}
-	return nil
-}
-
 // checkNameTag refuses the queue at url unless it has the tag for a name with a slash.
 func (b *Broker) checkNameTag(ctx context.Context, queue, url string) error {
 	tagged, err := b.client.nameTag(ctx, url)

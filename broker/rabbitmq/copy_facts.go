@@ -6,14 +6,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// MaxLength is the length above which RabbitMQ deletes the oldest messages of a queue. It is 0 if the queue has no such
-// limit, or if RabbitMQ does not tell: the user may not configure the queue, the answer is cut off because of long names,
-// or a policy sets the limit.
-func (b *Broker) MaxLength(ctx context.Context, queue string) int {
-	found, _ := b.declared(ctx, queue) // empty after an error
-	return found.maxLength
-}
-
 // DescribeTarget adds what AMQP shows about a queue's limits to t. Holdfast calls it before a replay, to check that the
 // target would not drop the messages.
 func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {

@@ -33,7 +33,7 @@ func damagedStore(t *testing.T) *testStore {
 
 func TestGiveBack_names_the_rescue_if_it_meets_damage(t *testing.T) {
 	t.Parallel()
-	_, err := newBrokerEnv(damagedStore(t)).server().GiveBack(t.Context(), "", anna)
+	_, err := newBrokerEnv(damagedStore(t)).server().GiveBack(t.Context(), "", nil, anna)
 	if !strings.Contains(fmt.Sprint(err), "holdfast store rescue") {
 		t.Errorf("got %v", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"testing"
 	"time"
@@ -111,12 +112,12 @@ func TestFilter_reveals_nothing(t *testing.T) {
 			equal(s, string(f), s.count(f), 0)
 		}
 		for _, f := range []failures.Filter{"qty>1", "funds OR -header.a=b", "qt*"} {
-			_, err := s.WithBodiesOf("mail").Messages.Count(s.ctx, f)
+			_, err := s.WithBodiesOf(queuesLike("mail")).Messages.Count(s.ctx, f)
 			wantErrorIs(s, err, failures.ErrOutside)
-			_, err = s.WithBodiesOf("ord*").Messages.Count(s.ctx, f)
+			_, err = s.WithBodiesOf(queuesLike("ord*")).Messages.Count(s.ctx, f)
 			must(s, err)
 		}
-		reader := s.WithBodiesOf()
+		reader := s.WithBodiesOf(queuesLike())
 		p, err := reader.Plans.Get(s.ctx, s.plan(failures.Request{Kind: failures.Discard, Filter: "qty=2"}).ID)
 		must(s, err)
 		equal(s, "a plan's filter", p.Filter, `qty="(hidden)"`)
@@ -138,4 +139,14 @@ func TestFilter_that_scans_reports_progress_and_can_be_cancelled(t *testing.T) {
 		_, err = s.Messages.Numbers(failures.WithProgress(ctx, func(int) { cancel() }), "body.absent=1", 0)
 		wantErrorIs(s, err, context.Canceled)
 	})
+}
+
+// queuesLike accepts the source queues whose name matches one of the patterns.
+func queuesLike(patterns ...string) func(failures.Source) bool {
+	return func(source failures.Source) bool {
+		return slices.ContainsFunc(patterns, func(pattern string) bool {
+			matches, _ := path.Match(pattern, source.Queue)
+			return matches
+		})
+	}
 }

@@ -328,7 +328,7 @@ func TestPlan_shows_its_first_body_without_hidden_values(t *testing.T) {
 				if all := fmt.Sprint(first, p); !strings.Contains(first.Text, "qty") || strings.Contains(all, "4111-2222") {
 					s.Errorf("it shows %s", all)
 				}
-				first, err = s.WithBodiesOf("payroll").Plans.FirstBody(s.ctx, p.ID)
+				first, err = s.WithBodiesOf(queuesLike("payroll")).Plans.FirstBody(s.ctx, p.ID)
 				must(s, err)
 				equal(s, "for a reader", first.Text, "")
 			})

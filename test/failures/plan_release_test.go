@@ -20,7 +20,7 @@ func TestPlan_needs_both_its_approval_and_its_release(t *testing.T) {
 		must(s, s.Plans.Approve(s.ctx, approved.ID, approved.Hash, ben))
 		equal(s, "to go before the release", new(s.awaitNote(approved.ID, "cannot see which one")).ToGo(), 3)
 
-		_, err := s.Plans.AnnounceRelease(s.ctx, "orders", "1.44", ben)
+		_, err := s.Plans.AnnounceRelease(s.ctx, failures.Source{Queue: "orders"}, "1.44", ben)
 		must(s, err)
 		s.awaitFates(approved.ID, fates{failures.Done: 3})
 		equal(s, "to go before the approval", new(s.awaitStage(unapproved.ID, failures.Asked)).ToGo(), 3)

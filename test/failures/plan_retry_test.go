@@ -120,7 +120,7 @@ func TestPlan_outlasts_a_release_without_the_fix_and_edits_each_message_once(t *
 		id := s.plan(failures.Request{Kind: failures.Replay, Changes: []string{"rename body.a=b"}}).ID
 		must(s, s.Plans.StartAfterRelease(s.ctx, id, anna))
 		announce := func(release string) int64 {
-			n, err := s.Plans.AnnounceRelease(s.ctx, "orders", release, ben)
+			n, err := s.Plans.AnnounceRelease(s.ctx, failures.Source{Queue: "orders"}, release, ben)
 			must(s, err)
 			return n
 		}
@@ -158,7 +158,7 @@ func TestPlan_changes_what_fits_and_shows_no_hidden_value(t *testing.T) {
 		if text := shownBy(s.Store); strings.Contains(text, "secret") || !strings.Contains(text, `+   "currency": "EUR"`) || len(p.Refused) != 1 {
 			s.Errorf("an operator sees %s", text)
 		}
-		if text := shownBy(s.WithBodiesOf()); strings.Contains(text, "EUR") {
+		if text := shownBy(s.WithBodiesOf(queuesLike())); strings.Contains(text, "EUR") {
 			s.Errorf("a reader sees %s", text)
 		}
 

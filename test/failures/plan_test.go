@@ -403,7 +403,7 @@ func TestPlan_counts_what_was_given_back_and_is_in_the_restored_backup(t *testin
 			return &broker.Stored{Message: &broker.Message{Body: []byte(body)}, Queue: "orders.parked"}
 		}
 		s.ingestAndGroup(nameless("x"), nameless("x"), nameless("y"))
-		_, err := s.server().GiveBack(s.ctx, "", anna)
+		_, err := s.server().GiveBack(s.ctx, "", nil, anna)
 		must(s, err)
 
 		file := openSQLite(t, sqlite.Config{Path: filepath.Join(t.TempDir(), "backup.db")})
@@ -860,12 +860,12 @@ func TestGiveBack_returns_each_message_once_no_server_drains_its_queue(t *testin
 		before := s.broker.Messages("orders.parked")
 		stop := s.serve()
 		testenv.Eventually(s, patience, "they arrive", func() bool { return s.count(noFilter) == 120 && s.status().Places[0].Drained })
-		_, err := s.server().GiveBack(s.ctx, "", anna)
+		_, err := s.server().GiveBack(s.ctx, "", nil, anna)
 		wantErrorIs(s, err, failures.ErrConflict)
 		if timed(stop) >= 1 { // a server gives up its last report after a second, and then counts as killed
 			testenv.Eventually(s, patience, "the server counts as gone", func() bool { return !s.status().Places[0].Drained })
 		}
-		_, err = s.server().GiveBack(s.ctx, "", anna)
+		_, err = s.server().GiveBack(s.ctx, "", nil, anna)
 		must(s, err)
 		after := s.broker.Messages("orders.parked")
 		drained, err := s.broker.Drained(s.ctx, "orders.parked")

@@ -280,7 +280,7 @@ func TestOldestWaiting_counts_what_may_still_be_replayed(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		oldest := func(what string, want time.Time) {
 			s.Helper()
-			at, found, err := s.Messages.OldestWaiting(s.ctx, "orders")
+			at, found, err := s.Messages.OldestWaiting(s.ctx, "queue", "orders")
 			must(s, err)
 			equal(s, what, []any{at, found}, []any{want, !want.IsZero()})
 		}

@@ -77,9 +77,9 @@ func TestTeams_keep_their_notes_in_a_split_and_lose_erased_values(t *testing.T) 
 		wantErrorIs(s, s.on("shop").Groups.Split(s.ctx, id, 1, ben), failures.ErrOutside)
 		must(s, s.Groups.Split(s.ctx, id, 1, anna))
 		equal(s, "the parts", []string{s.on("shop").groups("number:2")[0].Note, s.on("hr").groups(noFilter)[0].Note}, []string{"ask c4711", ""})
-		_, err := s.Erase(s.ctx, "c4711", anna)
+		_, err := s.Erase(s.ctx, "", "c4711", "", anna)
 		must(s, err)
-		_, err = s.Erase(s.ctx, "shop", anna) // also the name of a team and of a broker
+		_, err = s.Erase(s.ctx, "", "shop", "", anna) // also the name of a team and of a broker
 		must(s, err)
 		s.ingestOn("shop", parked("tasks", "order 2 failed", "{}"))
 		g := s.on("shop").groups(noFilter)[0]
@@ -132,12 +132,12 @@ func TestRelease_of_one_broker_leaves_the_other_waiting(t *testing.T) {
 			s.ingestOn(name, orders("tasks", 1)...)
 			must(s, s.Plans.StartAfterRelease(s.ctx, s.on(name).plan(failures.Request{Kind: failures.Replay}).ID, anna))
 		}
-		byScope, err := s.on("shop").Plans.AnnounceRelease(s.ctx, "tasks", "2.0", ben)
+		byScope, err := s.on("shop").Plans.AnnounceRelease(s.ctx, failures.Source{Queue: "tasks"}, "2.0", ben)
 		must(s, err)
-		byName, err := s.Plans.AnnounceReleaseIn(s.ctx, failures.Source{Broker: "shop", Queue: "tasks"}, "2.1", ben)
+		byName, err := s.Plans.AnnounceRelease(s.ctx, failures.Source{Broker: "shop", Queue: "tasks"}, "2.1", ben)
 		must(s, err)
 		equal(s, "plans", []int64{byScope, byName}, []int64{1, 1})
-		_, err = s.on("shop").Plans.AnnounceReleaseIn(s.ctx, failures.Source{Broker: "hr", Queue: "tasks"}, "2.0", ben)
+		_, err = s.on("shop").Plans.AnnounceRelease(s.ctx, failures.Source{Broker: "hr", Queue: "tasks"}, "2.0", ben)
 		wantErrorIs(s, err, failures.ErrOutside)
 		equal(s, "the other log", slices.Contains(s.on("hr").auditActions(failures.AuditFilter{}), "ben: release announced 0"), false)
 	})

@@ -158,7 +158,7 @@ func TestInput_an_import_knows_its_message_after_a_give_back(t *testing.T) {
 	o.drainOnce("orders.dlq")
 	server, err := failures.NewServer(o.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: o.Peer()}}})
 	o.must(err)
-	_, err = server.GiveBack(t.Context(), "", failures.Act{By: "anna", Why: "test"})
+	_, err = server.GiveBack(t.Context(), "", nil, failures.Act{By: "anna", Why: "test"})
 	o.must(err)
 	o.wantDepth("orders.dlq", 1)
 	o.runLine("import --yes "+file, cmdutil.ExitOK)

@@ -12,9 +12,6 @@ import (
 // messages away. This file tells the two apart. A name such as payment.failed does not decide that, because a queue of
 // ordinary events may have it too.
 
-// NamedForFailures reports whether a queue has a name such as orders.dlq or orders_error.
-func NamedForFailures(queue string) bool { return queuename.ForFailures(queue) }
-
 // LiveOrDead judges a RabbitMQ queue. If its messages are work that a service has yet to do, whyLive gives the
 // evidence. If it is a dead-letter queue, dead is true. Both results are zero if the topology does not tell.
 //

@@ -131,13 +131,3 @@ func report(t *testing.T, env *Env, r *Result) {
 		}
 	}
 }
-
-// Names lists every case as topic/case, in the order of the suite.
-func Names() (names []string) {
-	for _, topic := range topics() {
-		for _, c := range topic.cases {
-			names = append(names, topic.name+"/"+c.name)
-		}
-	}
-	return names
-}

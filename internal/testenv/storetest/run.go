@@ -86,13 +86,3 @@ func (c *testCase) skipReason(env *Env) string {
 	}
 	return ""
 }
-
-// Names lists every case as topic/case, in the order of the suite.
-func Names() (names []string) {
-	for _, topic := range topics() {
-		for _, c := range topic.cases {
-			names = append(names, topic.name+"/"+c.name)
-		}
-	}
-	return names
-}

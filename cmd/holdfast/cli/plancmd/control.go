@@ -157,7 +157,7 @@ func announceRelease(ctx context.Context, session *storesession.Session, queue, 
 	}
 	var plansTold int64
 	for _, name := range brokers {
-		n, err := session.Plans.AnnounceReleaseIn(ctx, failures.Source{Broker: name, Queue: queue}, release, session.AuditAction(""))
+		n, err := session.Plans.AnnounceRelease(ctx, failures.Source{Broker: name, Queue: queue}, release, session.AuditAction(""))
 		if err != nil {
 			return err
 		}

@@ -30,8 +30,8 @@ type Records interface {
 	Audit(ctx context.Context, f failures.AuditFilter, p failures.Paging) (failures.Page[failures.Event], error)
 	DeclareRestore(ctx context.Context, by failures.Act) error
 	DismissRestore(ctx context.Context, by failures.Act) error
-	PreviewEraseByField(ctx context.Context, field, value string) (failures.Erasure, error)
-	EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (failures.Erasure, error)
+	PreviewErase(ctx context.Context, field, value string) (failures.Erasure, error)
+	Erase(ctx context.Context, field, value, hash string, by failures.Act) (failures.Erasure, error)
 }
 
 // Messages finds stored messages.
@@ -91,7 +91,7 @@ type Plans interface {
 	Cancel(ctx context.Context, id int64, by failures.Act) error
 	SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error
 	Undo(ctx context.Context, id int64, by failures.Act) (int64, error)
-	AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error)
+	AnnounceRelease(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error)
 
 	// DryRun says what a plan would do. A console ignores brokers, because it has its own connections.
 	DryRun(ctx context.Context, r failures.Request, brokers ...failures.DryRunBroker) (failures.DryRun, error)

@@ -121,7 +121,7 @@ func (ps remotePlans) Undo(ctx context.Context, id int64, by failures.Act) (int6
 	return done.Count, err
 }
 
-func (ps remotePlans) AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error) {
+func (ps remotePlans) AnnounceRelease(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error) {
 	var done remoteAction
 	err := ps.api.Post(ctx, "releases", params("broker", in.Broker, "queue", in.Queue, "release", release, "why", by.Why), &done)
 	return done.Count, err

@@ -88,7 +88,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 	if err := f.confirm(ctx, r, service, store, filter); err != nil {
 		return err
 	}
-	plans, err := server.GiveBackAccepting(ctx, filter, f.acceptRisks, r.AuditAction(f.why))
+	plans, err := server.GiveBack(ctx, filter, f.acceptRisks, r.AuditAction(f.why))
 	if err != nil && len(plans) == 0 { // with plans, some messages may have been returned, so report despite the error
 		return err
 	}

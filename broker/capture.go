@@ -68,9 +68,9 @@ func ReasonList() string {
 // Valid reports whether r is one of the closed set.
 func (r Reason) Valid() bool { return slices.Contains(reasons, r) }
 
-// CaptureVersion is the version of the capture that this package writes. It reads no
+// captureVersion is the version of the capture that this package writes. It reads no
 // other version.
-const CaptureVersion = 1
+const captureVersion = 1
 
 // The names of a capture's fields, as headers or attributes. Where a broker
 // limits their number, a driver packs them into one.
@@ -93,7 +93,7 @@ const (
 	HeaderFirstError    = HeaderPrefix + "first-error"
 	HeaderFailures      = HeaderPrefix + "failures"
 	HeaderWait          = HeaderPrefix + "wait"
-	HeaderNotBefore     = HeaderPrefix + "not-before"
+	headerNotBefore     = HeaderPrefix + "not-before"
 	HeaderType          = HeaderPrefix + "type"
 	HeaderHost          = HeaderPrefix + "host"
 	HeaderRelease       = HeaderPrefix + "release"
@@ -123,7 +123,7 @@ const (
 	HeaderUnconfirmed = HeaderPrefix + "unconfirmed"
 
 	// HeaderImported marks a message that was put back into a queue from outside the broker. After an operator's import
-	// from a file, its value names the line. [Courier.Return] sets it too, to a value that its caller chooses.
+	// from a file, its value names the line. [CopyPublisher.Return] sets it too, to a value that its caller chooses.
 	HeaderImported = HeaderPrefix + "imported"
 
 	// HeaderEdited says what an operator has changed in a message, and HeaderEditedBy
@@ -290,7 +290,7 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 			setNumber(name, n)
 		}
 	}
-	setNumber(HeaderVersion, CaptureVersion)
+	setNumber(HeaderVersion, captureVersion)
 	text(HeaderID, c.ID, maxID)
 	count(HeaderAttempt, int64(c.Attempt), 1)
 	count(HeaderLap, int64(c.Lap), 0)
@@ -311,7 +311,7 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	at(HeaderFailedAt, c.FailedAt)
 	count(HeaderFailures, int64(c.Failures), 1)
 	count(HeaderWait, c.Wait.Milliseconds(), 0)
-	at(HeaderNotBefore, c.NotBefore)
+	at(headerNotBefore, c.NotBefore)
 	text(HeaderType, c.Type, maxName)
 	text(HeaderHost, c.Host, maxName)
 	text(HeaderRelease, c.Release, maxName)
@@ -359,8 +359,8 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 	r := headerReader{get: get}
 	// The two numbers of each count are its lowest valid value, and its value if the header is missing. A text that is
 	// read with math.MaxInt may have any length, and is cut instead of being refused.
-	if v := r.count(HeaderVersion, 1, 0); r.err == nil && v != CaptureVersion {
-		return nil, fmt.Errorf("broker: capture: version %d is not %d", v, CaptureVersion)
+	if v := r.count(HeaderVersion, 1, 0); r.err == nil && v != captureVersion {
+		return nil, fmt.Errorf("broker: capture: version %d is not %d", v, captureVersion)
 	}
 	c := &Capture{
 		ID:          r.text(HeaderID, maxID),
@@ -379,7 +379,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		FirstError:    fingerprint.Shorten(r.text(HeaderFirstError, math.MaxInt), maxText),
 		Failures:      r.count(HeaderFailures, 0, 1),
 		Wait:          time.Duration(r.count(HeaderWait, 0, 0)) * time.Millisecond,
-		NotBefore:     readOptionalTime(get, HeaderNotBefore),
+		NotBefore:     readOptionalTime(get, headerNotBefore),
 		RefusedSince:  readOptionalTime(get, HeaderRefusedSince),
 		Exhausted:     readFlag(get, HeaderExhausted),
 		Type:          CutText(r.text(HeaderType, math.MaxInt), maxName),

@@ -13,7 +13,7 @@ func FuzzReadCapture(f *testing.F) {
 	f.Add("", "-1", int64(-1), int64(1)<<40, "because", "\x00", "yesterday", "99999999999999999999", int64(-1), byte(255))
 	f.Fuzz(func(t *testing.T, id, attempt string, lap, crashes int64, reason, text, at, failures string, wait int64, as byte) {
 		headers := map[string]any{
-			HeaderVersion: int64(CaptureVersion), HeaderID: id, HeaderAttempt: attempt, HeaderLap: lap, HeaderCrashes: crashes,
+			HeaderVersion: int64(captureVersion), HeaderID: id, HeaderAttempt: attempt, HeaderLap: lap, HeaderCrashes: crashes,
 			HeaderReason: reason, HeaderError: text, HeaderCause: text, HeaderFirstError: text, HeaderErrorSHA256: id,
 			HeaderExchange: text, HeaderKey: text, HeaderQueue: "orders", HeaderFirstFailedAt: at, HeaderFailedAt: at,
 			HeaderFailures: failures, HeaderWait: wait, HeaderHost: text, HeaderType: text, HeaderRelease: text, HeaderToken: text, HeaderTrace: text,

@@ -27,8 +27,8 @@ type Drainer interface {
 	Drained(ctx context.Context, queue string) (bool, error)
 	Undrain(ctx context.Context, queue string) error
 
-	// OpenCourier returns a courier that works until ctx ends.
-	OpenCourier(ctx context.Context) (Courier, error)
+	// OpenCopyPublisher returns a copy publisher that works until ctx ends.
+	OpenCopyPublisher(ctx context.Context) (CopyPublisher, error)
 }
 
 // Batch bounds a batch. It is complete when it has that many messages, or that many bytes
@@ -44,19 +44,19 @@ func (b Batch) Full(messages, bytes int) bool {
 	return messages > 0 && (messages >= b.Messages || bytes >= b.Bytes)
 }
 
-// Courier is a copy publisher: it publishes copies of drained messages, many at once. The
+// CopyPublisher is a copy publisher: it publishes copies of drained messages, many at once. The
 // messages may have been in a database in between. So tables and lists in their headers are
 // map[string]any and []any, and an operator may have edited them.
 //
 // Call Send and Return from one goroutine. They may block while the broker is behind.
 // Copies keep their order where the queue has one.
-type Courier interface {
+type CopyPublisher interface {
 	// Send publishes a copy of m or a reply to it, exactly as a scan would for the action a. Its verb is [VerbCopy] or
 	// [VerbReply].
 	//
 	// done is called exactly once, from any goroutine, and must not block. Its error is nil if the copy was confirmed
 	// and routed, and [ErrUnknown] if nobody knows. After any other error the broker certainly does not have the copy.
-	// Unless the error concerns only this message (which [OfOne] reports), the caller needs a new courier.
+	// Unless the error concerns only this message (which [ConcernsOneMessage] reports), the caller needs a new copy publisher.
 	Send(m *Stored, a Action, done func(error))
 
 	// Return puts m back into the queue from which it was drained, with mark as the value of its [HeaderImported]. A

@@ -82,8 +82,8 @@ func isAny(err error, classes []error) bool {
 	return slices.ContainsFunc(classes, func(class error) bool { return errors.Is(err, class) })
 }
 
-// OfOne reports whether err concerns only one message or its destination, so that
+// ConcernsOneMessage reports whether err concerns only one message or its destination, so that
 // others may still arrive.
-func OfOne(err error) bool {
+func ConcernsOneMessage(err error) bool {
 	return errors.Is(err, ErrUnrouted) || errors.Is(err, ErrRefused) || errors.Is(err, ErrMissing) || errors.Is(err, ErrConfig)
 }

@@ -16,9 +16,9 @@ type Outlets interface {
 	OpenOutlet(ctx context.Context, destination string, notify func(Notice)) (Outlet, error)
 }
 
-// Door is a login check: a driver that can check whether the broker accepts our login, before
+// LoginChecker is a login check: a driver that can check whether the broker accepts our login, before
 // there is anything to publish.
-type Door interface {
+type LoginChecker interface {
 	// Login connects, unless there is a connection already. It declares and reads
 	// nothing. An error is of class [ErrCredentials], [ErrPermission], [ErrMissing] (a
 	// virtual host) or [ErrUnreachable].

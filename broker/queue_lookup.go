@@ -16,16 +16,16 @@ func QueueName(ctx context.Context, driver any, queue string) string {
 	return queue
 }
 
-// QueueDescriber is a driver whose [Sifter.Depth] (the number of waiting messages) is slow, because it counts messages
+// queueDescriber is a driver whose [Sifter.Depth] (the number of waiting messages) is slow, because it counts messages
 // by receiving them.
-type QueueDescriber interface {
+type queueDescriber interface {
 	// DescribeQueue is Depth without the count. Its result is Approximate.
 	DescribeQueue(ctx context.Context, queue string) (Depth, error)
 }
 
 // DescribeQueue is s.Depth for a caller that needs no count, such as one that asks whether the queue exists.
 func DescribeQueue(ctx context.Context, s Sifter, queue string) (Depth, error) {
-	if d, can := s.(QueueDescriber); can {
+	if d, can := s.(queueDescriber); can {
 		return d.DescribeQueue(ctx, queue)
 	}
 	return s.Depth(ctx, queue)

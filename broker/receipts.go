@@ -2,7 +2,7 @@ package broker
 
 // An operator who replays a failed message wants to know whether it worked this time, and only the consumer knows. So a
 // consumer can report the outcome of a replayed message, in one of two ways: live, to a command that waits ([Watcher]
-// and [Teller]), or as a receipt in a queue that the failure store reads later ([Collector] and [Receipter]). The API
+// and [OutcomeReporter]), or as a receipt in a queue that the failure store reads later ([Collector] and [ReceiptSender]). The API
 // calls such a report News, and that queue a box.
 
 import (
@@ -46,18 +46,18 @@ type Watcher interface {
 	Watch(ctx context.Context, replay string, told func(News)) (stop func(), err error)
 }
 
-// Teller is an outcome reporter: a [Session] that can send [News] to a [Watcher].
-type Teller interface {
-	// Tell sends the outcome of a message of the replay with this id. It never blocks, and does not guarantee delivery.
-	Tell(replay string, n News)
+// OutcomeReporter is an outcome reporter: a [Session] that can send [News] to a [Watcher].
+type OutcomeReporter interface {
+	// ReportOutcome sends the outcome of a message of the replay with this id. It never blocks, and does not guarantee delivery.
+	ReportOutcome(replay string, n News)
 }
 
-// Receipter is a receipt sender: a [Session] that can put [News] into a [Collector]'s receipt queue.
-type Receipter interface {
-	// Receipt sends n to the receipt queue named box. It never blocks, and does not guarantee delivery. The name has
-	// passed [CheckBox], but it comes from a header, which any producer can set. So a missing or forbidden queue must
+// ReceiptSender is a receipt sender: a [Session] that can put [News] into a [Collector]'s receipt queue.
+type ReceiptSender interface {
+	// SendReceipt sends n to the receipt queue named box. It never blocks, and does not guarantee delivery. The name has
+	// passed [CheckReceiptQueue], but it comes from a header, which any producer can set. So a missing or forbidden queue must
 	// not be created, end the session, or be logged for each message.
-	Receipt(box string, n News)
+	SendReceipt(box string, n News)
 }
 
 // These limit, in bytes, values that come from headers, which any producer can set.
@@ -66,10 +66,10 @@ const (
 	maxCopyID           = 128 // of News.Copy
 )
 
-// CheckBox returns an [ErrConfig] unless name can be the name of a [Collector]'s receipt queue. A driver builds the
+// CheckReceiptQueue returns an [ErrConfig] unless name can be the name of a [Collector]'s receipt queue. A driver builds the
 // queue's full name from it. It may have no separator, so that a forged [HeaderReceipt] cannot spell the name of any
 // queue but a receipt queue.
-func CheckBox(name string) error {
+func CheckReceiptQueue(name string) error {
 	// Trim leaves something only if name has a character outside this set.
 	hasOtherCharacters := strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789") != ""
 	if name == "" || len(name) > maxReceiptQueueName || hasOtherCharacters {
@@ -89,15 +89,15 @@ func WantsReceipt(headers map[string]any) (box, replay string, ok bool) {
 		return "", "", false
 	}
 	replay, _ = headers[HeaderReplayID].(string)
-	return box, replay, CheckBox(box) == nil && validCopyID(replay)
+	return box, replay, CheckReceiptQueue(box) == nil && validCopyID(replay)
 }
 
 func validCopyID(id string) bool { return id != "" && len(id) <= maxCopyID }
 
-// ReadNews reads a message from a [Collector]'s receipt queue, which is [News] as JSON. ok is false if the message is
-// not a receipt. Others may be able to write to that queue, so ReadNews applies the limits of the failure headers: it
+// ReadReceipt reads a message from a [Collector]'s receipt queue, which is [News] as JSON. ok is false if the message is
+// not a receipt. Others may be able to write to that queue, so ReadReceipt applies the limits of the failure headers: it
 // cuts long texts, and refuses an id, a fate or a reason that is too long.
-func ReadNews(body []byte) (n News, ok bool) {
+func ReadReceipt(body []byte) (n News, ok bool) {
 	if err := json.Unmarshal(body, &n); err != nil {
 		return News{}, false
 	}
@@ -112,13 +112,13 @@ func ReadNews(body []byte) (n News, ok bool) {
 	return n, true
 }
 
-// KeepNews adapts keep, the callback of a [Collector], for a driver that reads its receipt queue in batches of
+// KeepReceipts adapts keep, the callback of a [Collector], for a driver that reads its receipt queue in batches of
 // messages, as a [Drainer] does. The result passes the receipts in each batch to keep, and ignores other messages.
-func KeepNews(keep func(context.Context, []News) error) func(context.Context, []*Stored) error {
+func KeepReceipts(keep func(context.Context, []News) error) func(context.Context, []*Stored) error {
 	return func(ctx context.Context, batch []*Stored) error {
 		news := make([]News, 0, len(batch))
 		for _, m := range batch {
-			if n, ok := ReadNews(m.Message.Body); ok {
+			if n, ok := ReadReceipt(m.Message.Body); ok {
 				news = append(news, n)
 			}
 		}

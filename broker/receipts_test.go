@@ -29,12 +29,12 @@ func FuzzReadNews(f *testing.F) {
 		f.Add([]byte(body))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		n, ok := broker.ReadNews(body)
+		n, ok := broker.ReadReceipt(body)
 		if !ok {
 			return
 		}
 		written, err := json.Marshal(n)
-		if again, _ := broker.ReadNews(written); err != nil || again != n || n.Copy == "" || len(n.Error) > 4<<10 {
+		if again, _ := broker.ReadReceipt(written); err != nil || again != n || n.Copy == "" || len(n.Error) > 4<<10 {
 			t.Errorf("%+v is read again as %+v (%v)", n, again, err)
 		}
 	})

@@ -79,7 +79,7 @@ type Rescue func(messages iter.Seq2[*Stored, error]) (path string, err error)
 // it counts m in sum and calls Failed. If err also concerns other messages, Fail
 // returns it, and the scan ends.
 func (o SiftOptions) Fail(sum *Sifted, m *Stored, err error) error {
-	if !OfOne(err) { // it concerns more than this one message
+	if !ConcernsOneMessage(err) { // it concerns more than this one message
 		sum.Kept++ // the scan's own error reports it, so it is not counted as failed too
 		return err
 	}
@@ -325,9 +325,9 @@ func PublishMany(ctx context.Context, p Publisher) (send Send, end func()) {
 	return send, func() {}
 }
 
-// Places is a driver that can say in which queues the failed messages of a service's queue wait. The driver chooses
+// FailureQueueNamer is a driver that can say in which queues the failed messages of a service's queue wait. The driver chooses
 // these names, and a tool learns them here.
-type Places interface {
+type FailureQueueNamer interface {
 	// ParkedPlace returns where the messages of queue are parked, and whether other
 	// queues park there, too.
 	ParkedPlace(queue string) (name string, shared bool)

@@ -47,7 +47,7 @@ func (cn *changeNotifier) currentToken() string {
 		cn.polledAt = time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), changePollInterval)
 		defer cancel()
-		storeVersion, err := cn.store.Pulse(ctx)
+		storeVersion, err := cn.store.ChangeCount(ctx)
 		var mirrorStatus failures.MirrorStatus
 		if cn.mirror != nil {
 			cn.mirror.Visit() // a page is open, so the mirror should count the messages that the copy lacks

@@ -63,7 +63,7 @@ type Broker struct {
 	Name   string // as in [failures.Broker]
 	Driver interface {
 		broker.Sifter
-		broker.Places
+		broker.FailureQueueNamer
 	}
 	Queues []string // the source queues: those that services consume
 

@@ -10,12 +10,12 @@ func declareRestore(rc *requestContext) (actionResult, error) {
 	if rc.isTemporary() {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "a temporary copy has no backup to restore")
 	}
-	err := rc.scopedStore.Lasting().DeclareRestore(rc.ctx, rc.whoAndWhy())
+	err := rc.scopedStore.Durable().DeclareRestore(rc.ctx, rc.whoAndWhy())
 	return actionResult{Location: "audit"}, err
 }
 
 // dismissRestore ends the warning that the database may have been restored.
 func dismissRestore(rc *requestContext) (actionResult, error) {
-	err := rc.scopedStore.Lasting().DismissRestore(rc.ctx, rc.whoAndWhy())
+	err := rc.scopedStore.Durable().DismissRestore(rc.ctx, rc.whoAndWhy())
 	return actionResult{Location: "audit"}, err
 }

@@ -37,7 +37,7 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 	}
 	// If holdfast serve only watches the queues, its console shows a temporary copy of the dead letters. Describe its
 	// real store instead, or the command would think that the messages have left the copied queues.
-	rc.scopedStore = rc.scopedStore.Lasting()
+	rc.scopedStore = rc.scopedStore.Durable()
 	if page.Status, err = rc.scopedStore.Status(rc.ctx); err != nil {
 		return page, err
 	}

@@ -128,7 +128,7 @@ func TestAStartAcceptsOnlyALengthLimitThatThePageShows(t *testing.T) {
 	for at, want := range map[time.Time]bool{now: true, now.Add(-time.Second): false} {
 		p := &failures.Plan{Stage: failures.Ready, MadeAt: now}
 		p.Kind, p.Twins = failures.Replay, 1
-		p.Targets = []failures.Target{{Count: 2, Bytes: 10, Seen: failures.Sighting{At: at, Consumers: 1, Rules: failures.QueueRules{MaxBytes: new(int64(9))}}}}
+		p.Targets = []failures.Target{{Count: 2, Bytes: 10, Seen: failures.Observation{At: at, Consumers: 1, Rules: failures.QueueRules{MaxBytes: new(int64(9))}}}}
 		p.Total = 2
 		status := &failures.Status{Served: true}
 		refused := renderMain(t, "plan", planPage{Plan: p, Status: status, MayOperate: true})

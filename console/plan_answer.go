@@ -58,8 +58,8 @@ func mayStartWithoutPreview(ctx context.Context, store *failures.Store, id, show
 		if !canRunNow || differsFromQuestion(&p, shownWithoutTrial) {
 			return false
 		}
-		// A target is a queue to which the plan sends. It is Sighted once a server has polled it for this plan.
-		awaitsPoll := slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return !p.Sighted(t, &status) })
+		// A target is a queue to which the plan sends. It is Observed once a server has polled it for this plan.
+		awaitsPoll := slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return !p.Observed(t, &status) })
 		if !awaitsPoll {
 			// The preview warns of a body that looks like a record of a failure around the real message.
 			first, err := store.Plans.FirstBody(ctx, id)

@@ -20,7 +20,7 @@ import (
 
 type siteDriver interface {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // newCopySite has no store. Its console is nil until startCopy.

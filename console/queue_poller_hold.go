@@ -44,7 +44,7 @@ func (h holdStatus) Resumable() int64 { return h.Held - h.Refused }
 // holdPoll asks one broker about its hold queues, during one poll.
 type holdPoll struct {
 	counter   *contents.Counter
-	driver    broker.Places
+	driver    broker.FailureQueueNamer
 	listed    map[string]*management.Queue // by name, from RabbitMQ's management API; nil on other brokers
 	options   contents.HoldCount           // how the counter may count, and what is already known
 	errorLine func(*broker.Stored) string  // see errorLineFunc

@@ -239,7 +239,7 @@ func TestSecrets_stay_on_the_broker_while_their_name_cannot_be_looked_up(t *test
 	s.driver.refusesLookups.Store(true)
 	server := s.serve()
 	status := s.await("serve has tried", func(status failures.Status) bool {
-		return errors.Is(server.Trouble(), broker.ErrPermission) || status.SecretsDropped+status.Books.Arrived > 0
+		return errors.Is(server.Err(), broker.ErrPermission) || status.SecretsDropped+status.Books.Arrived > 0
 	})
 	if status.SecretsDropped+status.Books.Arrived > 0 {
 		t.Fatalf("serve has guessed: %+v", status)

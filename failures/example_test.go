@@ -103,7 +103,7 @@ func ExamplePlans_Undo() {
 	check(store.Plans.Start(ctx, plan.ID, by))
 	server, err := failures.NewServer(store, failures.ServerConfig{}) // a discard needs no broker
 	check(err)
-	check(server.Carry(ctx, plan.ID))
+	check(server.RunPlan(ctx, plan.ID))
 
 	restored, err := store.Plans.Undo(ctx, plan.ID, by)
 	check(err)

@@ -30,7 +30,7 @@ const postponedByHandler = "their handler has asked for the wait"
 // holdDriver is a driver whose held messages a plan can return.
 type holdDriver interface {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // heldSearch applies a filter to messages that the store does not have.

@@ -93,7 +93,7 @@ func (s *incidentSite) discard(filter string) {
 	plan, err := s.store.Plans.New(s.Context(), failures.Request{Kind: failures.Discard, Filter: failures.Filter(filter)}, onCall)
 	check(err)
 	check(s.store.Plans.Start(s.Context(), plan.ID, onCall))
-	check(s.server().Carry(s.Context(), plan.ID))
+	check(s.server().RunPlan(s.Context(), plan.ID))
 }
 
 func (s *incidentSite) see(ready, consumers, held int64) {

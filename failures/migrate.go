@@ -191,12 +191,12 @@ func completeSchedule(t *tx, p *planRecord) {
 	}
 }
 
-// version1Target is a row of the table queues in version 1. Its [Sighting] has the queue's limits as English sentences,
+// version1Target is a row of the table queues in version 1. Its [Observation] has the queue's limits as English sentences,
 // and only has them in Rules too if Typed is true.
 type version1Target struct {
 	Broker, Queue string
 	Seen          struct {
-		Sighting
+		Observation
 		Typed  bool
 		Limits []string
 	}
@@ -208,7 +208,7 @@ func migrateSightings(t *tx) {
 		if old.Seen.Typed || len(old.Seen.Limits) == 0 {
 			continue
 		}
-		seen := old.Seen.Sighting
+		seen := old.Seen.Observation
 		seen.Rules = QueueRules{Unread: seen.Rules.Unread, Compacted: seen.Rules.Compacted} // no sentence carries these two
 		for _, sentence := range old.Seen.Limits {
 			parseLimitSentence(&seen.Rules, sentence)

@@ -49,7 +49,7 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	m.unattended = true
 	s.incidents.texts.mirror = m
 	s.restores.onlyWatches = true // tells the detector of restored backups that the server leaves messages on the broker
-	// Link the temporary store to the server's own, for [Store.Lasting].
+	// Link the temporary store to the server's own, for [Store.Durable].
 	linked := m.store.db
 	linked.serverDB = &s.store.db
 	m.store = storeOn(linked)

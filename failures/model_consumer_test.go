@@ -418,7 +418,7 @@ func (s fakeSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	return s.fakeDelivery, nil
 }
 
-func (s fakeSession) Receipt(_ string, n broker.News) {
+func (s fakeSession) SendReceipt(_ string, n broker.News) {
 	for fate := broker.FateDone; fate <= broker.FateRelease; fate++ {
 		if fate.String() == n.Fate {
 			s.receipt = fate

@@ -288,8 +288,8 @@ func (consumedQueues) Depth(context.Context, string) (broker.Depth, error) {
 
 // send lets the real publisher make the nth copy of a batch.
 func (d *storeState) send(c *planExecutor, of *reservedBatch, n int, p publishOutcome) error {
-	publisher := &recordingCourier{answer: p.answer}
-	s := batchPublisher{sender: storeSender{}, actionBuilder: c.publisher.actionBuilder, db: d.database(), couriers: map[string]broker.Courier{"": publisher}}
+	publisher := &recordingCopyPublisher{answer: p.answer}
+	s := batchPublisher{sender: storeSender{}, actionBuilder: c.publisher.actionBuilder, db: d.database(), copyPublishers: map[string]broker.CopyPublisher{"": publisher}}
 	s.checkers = map[string]*moves.Checker{"": moves.New(moves.Config{Move: s.move(), Driver: consumedQueues{}})}
 	s.send(context.Background(), &reservedBatch{items: of.items[n : n+1], outcomes: of.outcomes[n : n+1], done: make(chan struct{})})
 	if publisher.stamp == nil {
@@ -301,13 +301,13 @@ func (d *storeState) send(c *planExecutor, of *reservedBatch, n int, p publishOu
 	return nil
 }
 
-type recordingCourier struct {
-	broker.Courier // the publisher needs no other method
-	answer         error
-	stamp          map[string]any
+type recordingCopyPublisher struct {
+	broker.CopyPublisher // the publisher needs no other method
+	answer               error
+	stamp                map[string]any
 }
 
-func (c *recordingCourier) Send(_ *broker.Stored, a broker.Action, done func(error)) {
+func (c *recordingCopyPublisher) Send(_ *broker.Stored, a broker.Action, done func(error)) {
 	c.stamp = a.Stamp
 	done(c.answer)
 }

@@ -142,7 +142,7 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 	}
 	driver, canRead := b.Driver.(interface {
 		broker.Sifter
-		broker.Places
+		broker.FailureQueueNamer
 	})
 	if !canRead {
 		return sample
@@ -173,9 +173,9 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, source incide
 	if !described.Empty() && !described.AllowsSample(ctx) {
 		return sample
 	}
-	options := triage.ListOptions{Look: maxSampledHeld, Window: triage.WindowOf(described.Depth)}
+	options := triage.ListOptions{ScanLimit: maxSampledHeld, Window: triage.WindowOf(described.Depth)}
 	if described.Approximate { // read just one: on such a broker, as on SQS, each request may be billed
-		options = triage.ListOptions{Look: 1}
+		options = triage.ListOptions{ScanLimit: 1}
 	}
 	failed, postponed := map[string]int64{}, map[string]int64{}
 	// If the read fails, the alarm goes by the messages read so far, or names no error.

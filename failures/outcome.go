@@ -155,7 +155,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		changeState(t, messages, to, p)
 	}
 	for target, release := range releases {
-		updateQueueStatus(t, p.Targets[target], func(s *Sighting) {
+		updateQueueStatus(t, p.Targets[target], func(s *Observation) {
 			s.Release = release
 			s.ReleaseAt = t.Now
 		})

@@ -15,7 +15,7 @@ func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
 		ready int
 		waits bool
 	}{{1, true}, {0, false}, {3, false}, {3, true}, {0, false}} {
-		seen := Sighting{At: time.Unix(int64(i+1), 0), Ready: look.ready}
+		seen := Observation{At: time.Unix(int64(i+1), 0), Ready: look.ready}
 		seen.EmptyAt = seen.emptyAt(target.Seen.EmptyAt)
 		target.Seen = seen
 		if why := silence.WhyInconclusive(p.trial().observed(target)); (why != "") != look.waits {
@@ -38,7 +38,7 @@ func TestATrialOutlastsTheRetriesOfAPlainClient(t *testing.T) {
 		"the consumer reports":        {retries: 370 * time.Second, ours: true, want: 5 * time.Minute},
 	} {
 		var p Plan
-		p.Targets = []Target{{Ours: c.ours, Seen: Sighting{Rules: QueueRules{OwnRetries: c.retries}}}}
+		p.Targets = []Target{{Ours: c.ours, Seen: Observation{Rules: QueueRules{OwnRetries: c.retries}}}}
 		p.PatienceChosen = c.isChosen
 		p.Patience = 5 * time.Minute
 		if got := p.Silence(); got != c.want {

@@ -155,7 +155,7 @@ type Target struct {
 	Republisher string `json:"republisher,omitempty"`
 
 	// Seen is the last polled status of the queue. Only [Plans.Get] sets it.
-	Seen Sighting `json:"seen,omitzero"`
+	Seen Observation `json:"seen,omitzero"`
 }
 
 // Progress counts what a plan has done.

@@ -29,7 +29,7 @@ func (s *Server) GiveBack(ctx context.Context, f Filter, risks []string, by Act)
 		if err != nil || id == 0 {
 			return plans, cmp.Or(err, s.clearDrainedFlags(ctx))
 		}
-		carryErr := s.Carry(ctx, id) // carries the plan out in this process
+		carryErr := s.RunPlan(ctx, id) // carries the plan out in this process
 		p, err := s.store.Plans.Get(context.WithoutCancel(ctx), id)
 		plans = append(plans, p)
 		if carryErr != nil || err != nil {

@@ -135,7 +135,7 @@ func isRefusal(err error) bool {
 // mayWorkLater reports whether a message that could not be sent should stay in its plan for another try. It should if
 // the error would hit other messages too, or is a missing permission, which a person can grant.
 func mayWorkLater(err error) bool {
-	ofThisMessage := isRefusal(err) || broker.OfOne(err)
+	ofThisMessage := isRefusal(err) || broker.ConcernsOneMessage(err)
 	return !ofThisMessage || errors.Is(err, broker.ErrPermission)
 }
 

@@ -24,17 +24,17 @@ type batchPublisher struct {
 	serverSecrets sensitive.Rule // applies in addition to the store's policy: see [planScheduler].secrets
 	dryWarn       func(Risk)     // gets the warnings in a dry run; otherwise nil
 
-	batches  chan *reservedBatch
-	halted   atomic.Bool               // the executor is stopping, so no further message may be sent
-	couriers map[string]broker.Courier // the open publishers, by broker name
-	checkers map[string]*moves.Checker // by broker name
+	batches        chan *reservedBatch
+	halted         atomic.Bool                     // the executor is stopping, so no further message may be sent
+	copyPublishers map[string]broker.CopyPublisher // the open publishers, by broker name
+	checkers       map[string]*moves.Checker       // by broker name
 }
 
 // start runs the goroutine that sends batches, until ctx ends or stop is called.
 func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	bp.batches = make(chan *reservedBatch, maxBatchesInFlight)
-	bp.couriers = map[string]broker.Courier{}
+	bp.copyPublishers = map[string]broker.CopyPublisher{}
 	bp.checkers = map[string]*moves.Checker{}
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -45,8 +45,8 @@ func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 			case <-ctx.Done():
 			}
 		}
-		for _, courier := range bp.couriers {
-			courier.Close()
+		for _, copyPublisher := range bp.copyPublishers {
+			copyPublisher.Close()
 		}
 		for batch := range bp.batches {
 			bp.send(ctx, batch) // ctx has ended, so this only reports that nothing was sent
@@ -74,13 +74,13 @@ func (bp *batchPublisher) send(ctx context.Context, batch *reservedBatch) {
 // the check cannot be made, sendOne also returns that error, so that the caller sends no more.
 func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMessage, done func(error)) error {
 	brokerName := bp.Targets[it.target].Broker
-	if bp.couriers[brokerName] == nil {
-		courier, err := bp.brokers[brokerName].Driver.OpenCourier(ctx)
+	if bp.copyPublishers[brokerName] == nil {
+		copyPublisher, err := bp.brokers[brokerName].Driver.OpenCopyPublisher(ctx)
 		if err != nil {
 			done(err)
 			return err
 		}
-		bp.couriers[brokerName] = courier
+		bp.copyPublishers[brokerName] = copyPublisher
 	}
 	a, out, err := bp.checkedAction(ctx, brokerName, m, m.Stored)
 	switch {
@@ -90,7 +90,7 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 		done(err)
 		return err
 	case bp.Kind == GiveBack:
-		bp.couriers[brokerName].Return(m.Stored, bp.importedHeaderFor(m), done)
+		bp.copyPublishers[brokerName].Return(m.Stored, bp.importedHeaderFor(m), done)
 	default:
 		if bp.Kind == Replay {
 			bp.sender.askForOutcome(ctx, bp, brokerName, a)
@@ -99,7 +99,7 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 			}
 		}
 		checker := bp.checker(brokerName)
-		bp.couriers[brokerName].Send(out, a, func(err error) {
+		bp.copyPublishers[brokerName].Send(out, a, func(err error) {
 			if err != nil {
 				checker.Failed(m.Stored)
 			}

@@ -54,7 +54,7 @@ func (p *Plan) risksAt(target Target, left int64) []Risk {
 }
 
 // target describes the polled queue for [queues.Check]. Without a successful poll, its counts are -1, for unknown.
-func (s *Sighting) target(name string) queues.Target {
+func (s *Observation) target(name string) queues.Target {
 	if s.At.IsZero() || s.pollFailed() {
 		return queues.Target{Name: name, Ready: -1, Consumers: -1}
 	}
@@ -68,8 +68,8 @@ func (p *Plan) Risks(s *Status) (all []Risk) {
 		return nil
 	}
 	for _, target := range p.Targets {
-		if !p.Sighted(target, s) { // no usable poll: treat the queue as unknown
-			target.Seen = Sighting{}
+		if !p.Observed(target, s) { // no usable poll: treat the queue as unknown
+			target.Seen = Observation{}
 		}
 		all = append(all, p.risksAt(target, min(target.Count, p.ToGo()))...)
 	}

@@ -11,11 +11,11 @@ import (
 
 // A plan's warnings and its trial depend on the state of its target queues, such as whether they have a consumer.
 // Whoever reads a plan may have no access to the broker. So a server polls these queues
-// ([outcomeTracker.pollTargetQueues]), and stores each result as a [Sighting]. A replay's risks are judged from those.
+// ([outcomeTracker.pollTargetQueues]), and stores each result as a [Observation]. A replay's risks are judged from those.
 
-// Sighting is the last polled status of a queue to which a replay sends. A server polls it for the preview's warnings,
+// Observation is the last polled status of a queue to which a replay sends. A server polls it for the preview's warnings,
 // and during the trial.
-type Sighting struct {
+type Observation struct {
 	// At is zero until the first poll. Trouble says why the poll has failed, or why the queue's consumers would not get
 	// a replay.
 	At      time.Time `json:"at,omitzero"`
@@ -42,7 +42,7 @@ type Sighting struct {
 
 // pollFailed reports whether Trouble is the error of the poll. After a successful poll, Trouble is a copy of
 // Rules.Unread, which says why the queue's consumers would not get a replay.
-func (s *Sighting) pollFailed() bool { return s.Trouble != "" && s.Rules.Unread == "" }
+func (s *Observation) pollFailed() bool { return s.Trouble != "" && s.Rules.Unread == "" }
 
 // withQueueStatus returns a copy of the targets, in which Seen is the stored result of each queue's last poll.
 func withQueueStatus(t *tx, targets []Target) (seen []Target) {
@@ -50,7 +50,7 @@ func withQueueStatus(t *tx, targets []Target) (seen []Target) {
 	for _, target := range targets {
 		queues = append(queues, target.Queue)
 	}
-	known := map[[2]string]Sighting{}
+	known := map[[2]string]Observation{}
 	for _, target := range queryRecords[Target](t, `SELECT record FROM {queues} WHERE queue = ANY($1)`, queues) {
 		known[[2]string{target.Broker, target.Queue}] = target.Seen
 	}
@@ -61,8 +61,8 @@ func withQueueStatus(t *tx, targets []Target) (seen []Target) {
 	return seen
 }
 
-// updateQueueStatus changes the stored [Sighting] of a target's queue, which all plans share.
-func updateQueueStatus(t *tx, queue Target, change func(*Sighting)) {
+// updateQueueStatus changes the stored [Observation] of a target's queue, which all plans share.
+func updateQueueStatus(t *tx, queue Target, change func(*Observation)) {
 	target := withQueueStatus(t, []Target{{Broker: queue.Broker, Queue: queue.Queue}})[0]
 	change(&target.Seen)
 	t.NextID(counterPlanSaves) // announces the change to whoever polls the counters
@@ -71,7 +71,7 @@ func updateQueueStatus(t *tx, queue Target, change func(*Sighting)) {
 }
 
 // emptyAt returns the value of EmptyAt for the new poll s. previous is the stored value.
-func (s *Sighting) emptyAt(previous time.Time) time.Time {
+func (s *Observation) emptyAt(previous time.Time) time.Time {
 	if s.Trouble == "" && s.Consumers == 0 && s.Ready == 0 {
 		return s.At
 	}
@@ -96,7 +96,7 @@ func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
 	for _, target := range dueByQueue {
 		seen, _ := o.pollQueue(ctx, target.Queue) // the error is also in seen.Trouble
 		err = o.store.db.write(ctx, "recording a check of a queue", func(t *tx) error {
-			updateQueueStatus(t, target, func(stored *Sighting) {
+			updateQueueStatus(t, target, func(stored *Observation) {
 				seen.At = began               // by the database's clock, and no later than the poll
 				seen.Release = stored.Release // it comes from receipts, not from polls
 				seen.ReleaseAt = stored.ReleaseAt
@@ -133,14 +133,14 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, lastPoll time.Time) bool 
 
 // pollQueue asks the broker for the counts and the rules of a queue. An error is also in the result's Trouble. The
 // caller sets At.
-func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {
+func (b *Broker) pollQueue(ctx context.Context, queue string) (Observation, error) {
 	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
 	facts, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
 	if err != nil {
-		return Sighting{Trouble: sanitize(err.Error(), maxLine)}, err
+		return Observation{Trouble: sanitize(err.Error(), maxLine)}, err
 	}
-	return Sighting{
+	return Observation{
 		Trouble:    sanitize(facts.Unread, maxLine),
 		Consumers:  facts.Consumers,
 		Ready:      facts.Ready,

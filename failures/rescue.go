@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// UnknownBroker is given as the broker of a rescued message if the real name cannot be read.
-const UnknownBroker = "_unknown"
+// unknownBroker is given as the broker of a rescued message if the real name cannot be read.
+const unknownBroker = "_unknown"
 
 // Rescued is the result of [Store.Rescue]. It accounts for every message that was not rescued.
 type Rescued struct {
@@ -53,7 +53,7 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		return Rescued{}, errorf(ErrInvalid, "only %d messages have arrived in this file, so it is older than the backup: "+
 			"check that it is the right one, and that its -wal file is beside it", last)
 	}
-	_, err = r.tryRead(ctx, func(t *tx) { // after damage here, messages get UnknownBroker
+	_, err = r.tryRead(ctx, func(t *tx) { // after damage here, messages get unknownBroker
 		for _, place := range loadDrainedQueues(t) {
 			r.brokerNames[place.id] = place.Broker
 		}
@@ -174,7 +174,7 @@ func (r *rescuer) keepWaiting(seqs []int64, messages []storedMessage, states []m
 			if state == "" {
 				r.Unsure++
 			}
-			if err := r.keep(cmp.Or(r.brokerNames[m.queueID], UnknownBroker), m.Stored); err != nil {
+			if err := r.keep(cmp.Or(r.brokerNames[m.queueID], unknownBroker), m.Stored); err != nil {
 				return err
 			}
 		}

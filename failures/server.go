@@ -46,7 +46,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		return nil, errorf(ErrInvalid, "the lease must be at least a second, not %v", c.Lease)
 	}
 	// "Box" is the brokers' word for a receipt queue, on which consumers report the outcomes of replayed messages.
-	if err := broker.CheckBox(c.ReceiptQueue); c.ReceiptQueue != "" && err != nil {
+	if err := broker.CheckReceiptQueue(c.ReceiptQueue); c.ReceiptQueue != "" && err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
 	brokers := map[string]*Broker{}
@@ -188,9 +188,9 @@ func (s *Server) trackOutcomes(ctx context.Context, tracker *outcomeTracker, run
 	}
 }
 
-// Carry executes one plan that was started, for a caller that does not call [Server.Run]. It returns when the plan is
+// RunPlan executes one plan that was started, for a caller that does not call [Server.Run]. It returns when the plan is
 // no longer active, even if another server does the work. It collects no outcomes, so do not use it for a replay.
-func (s *Server) Carry(ctx context.Context, id int64) error {
+func (s *Server) RunPlan(ctx context.Context, id int64) error {
 	for {
 		executor, err := s.scheduler.claim(ctx, id)
 		if executor != nil {

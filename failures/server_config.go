@@ -20,7 +20,7 @@ type ServerConfig struct {
 	// at least a second. 0 means 15 seconds.
 	Lease time.Duration
 
-	// ReceiptQueue replaces the random name of the store's receipt queue ([Store.Box]), so that the queue can be created
+	// ReceiptQueue replaces the random name of the store's receipt queue ([Store.ReceiptQueue]), so that the queue can be created
 	// beforehand. All servers of a store need the same name, and no other store may have it.
 	ReceiptQueue string
 

@@ -158,8 +158,8 @@ func TestServer_starts_and_stops_the_drains_of_found_queues(t *testing.T) {
 		synctest.Wait()
 		b.DeclareQueue("missing")
 		<-time.After(time.Minute)
-		if drained, err := b.Drained(t.Context(), "missing"); drained || err != nil || server.Trouble() != nil {
-			t.Errorf("the drain goes on: %v, %v, %v", drained, err, server.Trouble())
+		if drained, err := b.Drained(t.Context(), "missing"); drained || err != nil || server.Err() != nil {
+			t.Errorf("the drain goes on: %v, %v, %v", drained, err, server.Err())
 		}
 	})
 }

@@ -73,9 +73,9 @@ func (s *Server) saveBrokerIDs(t *tx) {
 	}
 }
 
-// Box returns the name of this store's receipt queue: see [broker.Collector]. You need it to remove a store's traces
+// ReceiptQueue returns the name of this store's receipt queue: see [broker.Collector]. You need it to remove a store's traces
 // from a broker.
-func (s *Store) Box(ctx context.Context) (name string, err error) {
+func (s *Store) ReceiptQueue(ctx context.Context) (name string, err error) {
 	err = s.db.write(ctx, "naming the box", func(t *tx) error {
 		name = receiptQueueName(t)
 		return nil

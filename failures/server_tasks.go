@@ -66,8 +66,8 @@ func (s *Server) hangError() error {
 	return fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))
 }
 
-// Trouble returns all [Server.TaskErrors] as one error, or nil.
-func (s *Server) Trouble() (all error) {
+// Err returns all [Server.TaskErrors] as one error, or nil.
+func (s *Server) Err() (all error) {
 	for _, e := range s.TaskErrors() {
 		all = errors.Join(all, e.Err)
 	}

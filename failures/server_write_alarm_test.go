@@ -84,7 +84,7 @@ func TestWriteAlarm_outlasts_a_reload(t *testing.T) {
 	s.heard(&s.hook, "cannot_write")
 	previous := s.running
 	s.running = s.server()
-	s.running.Succeed(previous)
+	s.running.TakeOverFrom(previous)
 	for range 3 {
 		s.now = s.now.Add(time.Minute)
 		s.running.CheckWritesWhileOpeningAt(t.Context(), s.now)

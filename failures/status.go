@@ -120,16 +120,16 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 	return status, err
 }
 
-// Pulse returns a number that changes whenever messages, plans or the audit log change. It costs one small query.
-func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
+// ChangeCount returns a number that changes whenever messages, plans or the audit log change. It costs one small query.
+func (s *Store) ChangeCount(ctx context.Context) (n int64, err error) {
 	err = s.db.read(ctx, "looking for changes", func(t *tx) error {
 		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] +
 			t.Counters[counterSourceChanges] + t.Counters[failuredb.CounterAudit]
 		return nil
 	})
 	// For the temporary store of a [Mirror], changes in its server's lasting store count too.
-	if lasting := s.Lasting(); err == nil && lasting != s {
-		more, err := lasting.Pulse(ctx)
+	if lasting := s.Durable(); err == nil && lasting != s {
+		more, err := lasting.ChangeCount(ctx)
 		return n + more, err
 	}
 	return n, err

@@ -68,9 +68,9 @@ func storeOn(db database) *Store {
 	return &Store{Messages: Messages{db}, Groups: Groups{db}, Plans: Plans{db}, Memos: Memos{db.lasting()}, db: db}
 }
 
-// Lasting returns the store that has the states of queues, the sign-ins and the audit log. That is s itself, unless s
+// Durable returns the store that has the states of queues, the sign-ins and the audit log. That is s itself, unless s
 // is the temporary store of [Server.NewMirror]. Then it is the server's store, limited to the same queues as s.
-func (s *Store) Lasting() *Store {
+func (s *Store) Durable() *Store {
 	if s.db.serverDB == nil {
 		return s
 	}

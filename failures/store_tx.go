@@ -24,7 +24,7 @@ type database struct {
 	serverDB *database // in the temporary store of [Server.NewMirror], the server's database; otherwise nil
 }
 
-// lasting returns the database of [Store.Lasting].
+// lasting returns the database of [Store.Durable].
 func (d database) lasting() database {
 	if d.serverDB == nil {
 		return d

@@ -59,9 +59,9 @@ func (s *Status) Troubles() (all []string) {
 	return all
 }
 
-// Sighted reports whether t.Seen, the polled status of one of the plan's target queues, is current. Servers do not poll
+// Observed reports whether t.Seen, the polled status of one of the plan's target queues, is current. Servers do not poll
 // for a plan that has ended, and usually not for one that is [Running].
-func (p *Plan) Sighted(t Target, s *Status) bool {
+func (p *Plan) Observed(t Target, s *Status) bool {
 	isPolled := s.Served && !p.Stage.Final() && p.Stage != Running
 	return isPolled && !t.Seen.At.Before(p.MadeAt)
 }
@@ -112,7 +112,7 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", textfmt.Number(p.Twins)))
 	}
 	for _, target := range p.Targets {
-		if p.Sighted(target, s) {
+		if p.Observed(target, s) {
 			all = append(all, p.targetWarnings(target, s.At)...)
 		} else if s.Served && !p.Stage.Active() && s.At.Sub(p.MadeAt) > heartbeatInterval {
 			all = append(all, fmt.Sprintf("no serve has looked at %s yet: check that one has the broker %s", target.Queue, target.Broker))

@@ -340,9 +340,9 @@ func (p *destinationPublisher) recordResult(err error, isRetry bool, now time.Du
 		if isRetry && p.breaker.recordSuccess() {
 			event.Kind = RelayMended
 		}
-	// The row was refused again. OfSome selects the refusals that may concern only some rows, such as a routing key
+	// The row was refused again. AffectsOnlySome selects the refusals that may concern only some rows, such as a routing key
 	// without a queue.
-	case isRetry && class.OfSome():
+	case isRetry && class.AffectsOnlySome():
 		if pause, opened := p.breaker.recordRefusal(now); opened {
 			if p.breaker.trips == 1 { // the first pause of a series
 				p.since = time.Now()

@@ -22,7 +22,7 @@ const loginCheckInterval = 15 * time.Second
 // monitorLogin checks the login at the broker, so that a wrong password or an outage shows up even while there is
 // nothing to publish. A publisher may notice a lost connection only with its next message.
 func (r *Relay) monitorLogin(ctx context.Context) {
-	checker, ok := r.cfg.Broker.(broker.Door) // Door: a driver that can check its login
+	checker, ok := r.cfg.Broker.(broker.LoginChecker) // LoginChecker: a driver that can check its login
 	if !ok {
 		return
 	}
@@ -130,8 +130,8 @@ func (r *Relay) closedWithoutRows(groups []store.Group) map[string]bool {
 func (r *Relay) resetUnusedBreakers(groups []store.Group) {
 	refusing := map[string]bool{}
 	for _, g := range groups {
-		// OfSome: the group's failure may affect only some rows, as when one routing key has no queue.
-		wasRefused := g.Class.OfSome()
+		// AffectsOnlySome: the group's failure may affect only some rows, as when one routing key has no queue.
+		wasRefused := g.Class.AffectsOnlySome()
 		if wasRefused && g.State != store.Failed { // and it will be tried again
 			refusing[g.Destination] = true
 		}

@@ -837,7 +837,7 @@ var relayTests = map[string]func(*relayFixture){
 		if err := <-b.ended; !errors.Is(err, store.ErrSchema) {
 			b.Errorf("Run returned %v", err)
 		}
-		if c := b.relay.Check(); c.Reason != health.Failed || c.State != string(RelayOver) {
+		if c := b.relay.Check(); c.Reason != health.Failed || c.State != string(RelayEnded) {
 			b.Errorf("its health is %+v", c)
 		}
 		b.stop()

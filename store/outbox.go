@@ -66,9 +66,9 @@ const (
 	ClassExpired    Class = "expired"    // it expired before it could be published
 )
 
-// OfSome reports whether this class of failure may affect only some of a destination's rows. One routing key may have
+// AffectsOnlySome reports whether this class of failure may affect only some of a destination's rows. One routing key may have
 // no queue, or be forbidden, or lead to a queue that is full, while the rows with other keys are accepted.
-func (c Class) OfSome() bool {
+func (c Class) AffectsOnlySome() bool {
 	return c == ClassUnrouted || c == ClassRefused || c == ClassPermission
 }
 

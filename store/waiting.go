@@ -41,7 +41,7 @@ func (s Status) Waiting(now time.Time) []Waiting {
 			continue
 		}
 		add(pending, g)
-		if g.Class.OfSome() { // these rows were refused, although the destination may take others
+		if g.Class.AffectsOnlySome() { // these rows were refused, although the destination may take others
 			add(waiting, g)
 		}
 	}

@@ -25,8 +25,8 @@ const (
 	maxBrokerQueues = 2000
 )
 
-// BrokerLook is a snapshot of a broker from the last poll. `holdfast serve` polls periodically.
-type BrokerLook struct {
+// BrokerSnapshot is a snapshot of a broker from the last poll. `holdfast serve` polls periodically.
+type BrokerSnapshot struct {
 	// Broker tells several brokers of one process apart. Unless it is empty, it becomes the label broker.
 	Broker string
 
@@ -40,13 +40,13 @@ type BrokerLook struct {
 
 	// Queues are reported up to 2,000, in their order. The numbers of further queues
 	// are added up by virtual host and role, under the name "other".
-	Queues []QueueLook
+	Queues []QueueSnapshot
 
 	// Parked has an entry for each parked queue, where failed messages wait for a person, if it is empty or the age of
 	// its first message is known. Entries beyond 2,000 are left out.
-	Parked []ParkedLook
+	Parked []ParkedSnapshot
 
-	Nodes []NodeLook
+	Nodes []NodeSnapshot
 
 	// Blocked is how many connections the broker keeps from publishing. It is reported only if there are Nodes, so that
 	// a broker without such data shows no 0.
@@ -58,14 +58,14 @@ type BrokerLook struct {
 	// The command serve has alarms of its own. Alarms has the queues for which it decides whether to raise one, and
 	// those that it is told to leave out. For those, Prometheus's alert rules should follow that decision, instead of
 	// deriving their own from the numbers in Queues.
-	Alarms []AlarmLook
+	Alarms []AlarmSnapshot
 }
 
-// AlarmLook says why serve raises an alarm about a queue. State is empty if there is no alarm.
-type AlarmLook struct{ VHost, Queue, Role, State string }
+// AlarmSnapshot says why serve raises an alarm about a queue. State is empty if there is no alarm.
+type AlarmSnapshot struct{ VHost, Queue, Role, State string }
 
-// QueueLook is a snapshot of one queue.
-type QueueLook struct {
+// QueueSnapshot is a snapshot of one queue.
+type QueueSnapshot struct {
 	VHost, Queue string
 
 	// Role says what the queue is for, such as: source (a service consumes it), waiting (it delays messages), reply,
@@ -82,15 +82,15 @@ type QueueLook struct {
 	Finished int64
 }
 
-// ParkedLook is a snapshot of the oldest message of a parked queue. For an empty queue, Oldest is 0.
-type ParkedLook struct {
+// ParkedSnapshot is a snapshot of the oldest message of a parked queue. For an empty queue, Oldest is 0.
+type ParkedSnapshot struct {
 	VHost, Queue string
 	Oldest       time.Duration
 }
 
-// NodeLook is a snapshot of one broker node's resource alarms. A field is true while the node is short of that
+// NodeSnapshot is a snapshot of one broker node's resource alarms. A field is true while the node is short of that
 // resource.
-type NodeLook struct {
+type NodeSnapshot struct {
 	Node                string
 	Memory, Disk, Files bool
 }
@@ -104,32 +104,32 @@ type FindingCount struct {
 
 // WatchBroker reports the result of snapshot at each collection of the metrics, until stop is called. snapshot must
 // return at once.
-func (t *Telemetry) WatchBroker(snapshot func() BrokerLook) (stop func()) {
+func (t *Telemetry) WatchBroker(snapshot func() BrokerSnapshot) (stop func()) {
 	return t.watched.brokers.add(snapshot)
 }
 
 // safeBrokerSnapshot calls snapshot. After a panic it returns the zero value, which reports the broker as down.
-func safeBrokerSnapshot(snapshot func() BrokerLook) (b BrokerLook) {
+func safeBrokerSnapshot(snapshot func() BrokerSnapshot) (b BrokerSnapshot) {
 	defer func() {
 		if recover() != nil {
-			b = BrokerLook{}
+			b = BrokerSnapshot{}
 		}
 	}()
 	return snapshot()
 }
 
 // foldExcessQueues keeps the first maxBrokerQueues queues, and adds up the others by virtual host and role.
-func foldExcessQueues(queues []QueueLook) []QueueLook {
+func foldExcessQueues(queues []QueueSnapshot) []QueueSnapshot {
 	if len(queues) <= maxBrokerQueues {
 		return queues
 	}
 	type group struct{ vhost, role string }
-	rest := map[group]*QueueLook{}
+	rest := map[group]*QueueSnapshot{}
 	for _, q := range queues[maxBrokerQueues:] {
 		key := group{q.VHost, q.Role}
 		sum := rest[key]
 		if sum == nil {
-			sum = &QueueLook{VHost: q.VHost, Queue: otherLabel, Role: q.Role}
+			sum = &QueueSnapshot{VHost: q.VHost, Queue: otherLabel, Role: q.Role}
 			rest[key] = sum
 		}
 		sum.Messages += q.Messages
@@ -140,14 +140,14 @@ func foldExcessQueues(queues []QueueLook) []QueueLook {
 		sum.Finished += q.Finished
 	}
 	// A copy, so that appending leaves the caller's slice alone.
-	out := append([]QueueLook(nil), queues[:maxBrokerQueues]...)
+	out := append([]QueueSnapshot(nil), queues[:maxBrokerQueues]...)
 	for _, sum := range rest {
 		out = append(out, *sum)
 	}
 	return out
 }
 
-// brokerInstruments are the instruments that report a BrokerLook.
+// brokerInstruments are the instruments that report a BrokerSnapshot.
 type brokerInstruments struct {
 	messages, ready, unacked, consumers, deadLetter, finished metric.Int64Observable
 	nodeAlarm, blocked, findings, up, queueAlarm              metric.Int64Observable
@@ -181,7 +181,7 @@ func (t *Telemetry) observeBrokers(m *instrumentBuilder) {
 }
 
 // observe reports one snapshot.
-func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
+func (i brokerInstruments) observe(o metric.Observer, b BrokerSnapshot) {
 	// This shadows the package's function labels, to add the broker's name to every series. The call inside it is to
 	// the package's.
 	labels := func(own ...attribute.KeyValue) metric.MeasurementOption {

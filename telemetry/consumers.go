@@ -43,8 +43,8 @@ type watchedSources struct {
 	inboxes   watchSet[*cachedQuery[inboxSnapshot]]
 	asides    watchSet[*cachedQuery[asideSnapshot]]
 	stores    watchSet[failureStore]
-	brokers   watchSet[func() BrokerLook]
-	servers   watchSet[func() ServerLook]
+	brokers   watchSet[func() BrokerSnapshot]
+	servers   watchSet[func() ServerSnapshot]
 }
 
 // watchSet is a set of things that need not be comparable, such as functions. So each gets a number as its key.

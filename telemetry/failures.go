@@ -14,49 +14,49 @@ import (
 
 const keyBroker = attribute.Key("broker")
 
-// StoreLook is a snapshot of a whole failure store. All its servers report the same numbers.
-type StoreLook struct {
+// StoreSnapshot is a snapshot of a whole failure store. All its servers report the same numbers.
+type StoreSnapshot struct {
 	States map[string]int64 // the number of messages in each state
-	Queues []StoredLook
-	Owners []OwnerLook
-	Waits  []WaitLook
+	Queues []StoredSnapshot
+	Owners []OwnerSnapshot
+	Waits  []WaitSnapshot
 
 	// Unread counts the messages that have no group yet, and Expiring those that retention will soon remove.
 	Unread, Expiring int64
 	StoppedPlans     int64 // plans that have stopped by themselves
 }
 
-// StoredLook is a snapshot of the stored messages that came from one parked or dead-letter queue, and wait for a
+// StoredSnapshot is a snapshot of the stored messages that came from one parked or dead-letter queue, and wait for a
 // person. Include the queues that have none: if a series first appears with 500 messages, Prometheus sees no increase.
-type StoredLook struct {
+type StoredSnapshot struct {
 	Broker, Queue string
 	Waiting       int64
 	Oldest        time.Duration
 }
 
-// OwnerLook counts those messages of a [StoredLook] whose groups belong to Owner.
-type OwnerLook struct {
+// OwnerSnapshot counts those messages of a [StoredSnapshot] whose groups belong to Owner.
+type OwnerSnapshot struct {
 	Broker, Queue, Owner string
 	Waiting              int64
 }
 
-// WaitLook says how long the oldest unfinished message of a queue has waited, for a queue that serve watches. Wait is
+// WaitSnapshot says how long the oldest unfinished message of a queue has waited, for a queue that serve watches. Wait is
 // negative if that is unknown. MaxWait is the limit for an alarm.
-type WaitLook struct {
+type WaitSnapshot struct {
 	Broker, Queue string
 	Wait, MaxWait time.Duration
 }
 
 type failureStore struct {
-	*cachedQuery[StoreLook]
+	*cachedQuery[StoreSnapshot]
 	serverError func() error // may be nil
 }
 
 // WatchStore reports a failure store until stop is called. It caches the result of snapshot, as [Telemetry.WatchOutbox]
 // does. trouble returns the current error of the store's server in this process, and must not block. Pass nil if the
 // process runs no server.
-func (t *Telemetry) WatchStore(snapshot func(context.Context) (StoreLook, error), trouble func() error) (stop func()) {
-	return t.watched.stores.add(failureStore{&cachedQuery[StoreLook]{group: t.queries, query: snapshot}, trouble})
+func (t *Telemetry) WatchStore(snapshot func(context.Context) (StoreSnapshot, error), trouble func() error) (stop func()) {
+	return t.watched.stores.add(failureStore{&cachedQuery[StoreSnapshot]{group: t.queries, query: snapshot}, trouble})
 }
 
 func (t *Telemetry) observeFailures(m *instrumentBuilder) {

@@ -247,7 +247,7 @@ func TestScrape_has_the_names_that_the_alert_rules_use(t *testing.T) {
 	s.WatchOutbox(db)
 	s.WatchInbox(db)
 	s.WatchSetAsides(db)
-	s.WatchBroker(func() telemetry.BrokerLook { return lookOfBroker })
+	s.WatchBroker(func() telemetry.BrokerSnapshot { return lookOfBroker })
 
 	got := s.scrape()
 	s.want(got, contract)
@@ -261,11 +261,11 @@ func TestScrape_has_the_names_that_the_alert_rules_use(t *testing.T) {
 	}
 }
 
-var lookOfBroker = telemetry.BrokerLook{
+var lookOfBroker = telemetry.BrokerSnapshot{
 	Up: true, ExaminedAt: time.Unix(1700000000, 0), Blocked: 3,
-	Queues:   []telemetry.QueueLook{{VHost: "/", Queue: "billing", Role: "source", Messages: 9, Ready: 5, Unacked: 4, Consumers: 1, DeadLetter: 2, Finished: 40}},
-	Parked:   []telemetry.ParkedLook{{VHost: "/", Queue: "billing.parked", Oldest: time.Hour}},
-	Nodes:    []telemetry.NodeLook{{Node: "rabbit@a", Memory: true}},
+	Queues:   []telemetry.QueueSnapshot{{VHost: "/", Queue: "billing", Role: "source", Messages: 9, Ready: 5, Unacked: 4, Consumers: 1, DeadLetter: 2, Finished: 40}},
+	Parked:   []telemetry.ParkedSnapshot{{VHost: "/", Queue: "billing.parked", Oldest: time.Hour}},
+	Nodes:    []telemetry.NodeSnapshot{{Node: "rabbit@a", Memory: true}},
 	Findings: []telemetry.FindingCount{{ID: "HF001", Severity: "error", Count: 2}},
 }
 
@@ -273,8 +273,8 @@ var lookOfBroker = telemetry.BrokerLook{
 func TestScrape_of_a_broker_that_is_down(t *testing.T) {
 	t.Parallel()
 	s := newScrapeFixture(t, telemetry.Config{})
-	s.WatchBroker(func() telemetry.BrokerLook {
-		return telemetry.BrokerLook{ExaminedAt: lookOfBroker.ExaminedAt}
+	s.WatchBroker(func() telemetry.BrokerSnapshot {
+		return telemetry.BrokerSnapshot{ExaminedAt: lookOfBroker.ExaminedAt}
 	})
 	got := s.scrape()
 	s.want(got, map[string]string{`holdfast_broker_up`: "0", `holdfast_examined_timestamp_seconds`: "1.7e+09"})
@@ -317,10 +317,10 @@ func TestScrape_limits_label_values(t *testing.T) {
 	s.Observe(holdfast.Event{Kind: holdfast.EventDetached, Queue: "amq.gen-JzTY20BRgKO"})
 	s.Observe(holdfast.Event{Kind: holdfast.EventDetached, Queue: "amq.gen-a1b2c3d4e5f"})
 	s.WatchOutbox(statusFunc(func() (store.Status, error) { return store.Status{Groups: groups}, nil }))
-	s.WatchBroker(func() telemetry.BrokerLook {
-		look := telemetry.BrokerLook{Up: true}
+	s.WatchBroker(func() telemetry.BrokerSnapshot {
+		look := telemetry.BrokerSnapshot{Up: true}
 		for i := range many {
-			look.Queues = append(look.Queues, telemetry.QueueLook{Queue: fmt.Sprint("queue", i), Role: "source", Messages: 1})
+			look.Queues = append(look.Queues, telemetry.QueueSnapshot{Queue: fmt.Sprint("queue", i), Role: "source", Messages: 1})
 		}
 		return look
 	})
@@ -382,7 +382,7 @@ func TestScrape_survives_what_panics(t *testing.T) {
 	s.Watch((*holdfast.Consumer)(nil))
 	s.WatchRelay((*outbox.Relay)(nil))
 	s.WatchOutbox(statusFunc(func() (store.Status, error) { panic("store") }))
-	s.WatchBroker(func() telemetry.BrokerLook { panic("look") })
+	s.WatchBroker(func() telemetry.BrokerSnapshot { panic("look") })
 	s.Observe(holdfast.Event{})
 	s.want(s.scrape(), map[string]string{`holdfast_outbox_up`: "0", `holdfast_broker_up`: "0", `holdfast_relay_up`: "0"})
 }

@@ -6,9 +6,9 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// ServerLook is a snapshot of one `holdfast serve`, the server that moves failed messages from the brokers into the
+// ServerSnapshot is a snapshot of one `holdfast serve`, the server that moves failed messages from the brokers into the
 // failure store.
-type ServerLook struct {
+type ServerSnapshot struct {
 	// Up is true while the server and its database work, whatever its brokers do.
 	Up bool
 
@@ -31,7 +31,7 @@ func (q BrokerQueue) labels() metric.MeasurementOption {
 }
 
 // WatchServer reports the result of snapshot at each collection, until stop is called. snapshot must return at once.
-func (t *Telemetry) WatchServer(snapshot func() ServerLook) (stop func()) {
+func (t *Telemetry) WatchServer(snapshot func() ServerSnapshot) (stop func()) {
 	return t.watched.servers.add(snapshot)
 }
 

@@ -16,14 +16,14 @@ import (
 // unchecked are the names by which code could move or remove a message without the check: PACKAGE.NAME, or .METHOD.
 var unchecked = strings.Fields(`
 	triage.Replay triage.EditAndReplay triage.Resume triage.Discard triage.Export triage.Import triage.ReplayAsides
-	broker.VerbCopy broker.VerbDrop broker.PublishMany .Publish .PublishMany .OpenCourier .OpenOutlet`)
+	broker.VerbCopy broker.VerbDrop broker.PublishMany .Publish .PublishMany .OpenCopyPublisher .OpenOutlet`)
 
 // mayUse lists the files that may have such a name.
 var mayUse = map[string]string{
 	"failures/plan_action.go":          "broker.VerbCopy broker.VerbDrop", // in actionBuilder.action
 	"failures/plan_builder_items.go":   ".action",                         // for the preview
 	"failures/plan_publisher_check.go": ".action",                         // in checkedAction
-	"failures/plan_publisher.go":       ".OpenCourier",                    // it has only the actions of checkedAction
+	"failures/plan_publisher.go":       ".OpenCopyPublisher",              // it has only the actions of checkedAction
 
 	"cmd/holdfast/cli/publishcmd/publish.go":      ".Publish",             // new messages
 	"cmd/holdfast/cli/sidecar/worker_publish.go":  ".Publish",             // new messages

@@ -113,7 +113,7 @@ func bindingOverlaps(e *Exchange, binding, key string) bool {
 	case "direct":
 		return binding == key || key == "#" || key == "*" // a published key that varies as a whole may equal any binding
 	case "topic":
-		return Overlap(binding, key)
+		return patternsOverlap(binding, key)
 	default:
 		return true
 	}
@@ -236,7 +236,7 @@ func (c *comparison) undeclaredSources() (faults []Fault) {
 // dead letters, or is one of Holdfast's own: for messages that wait for a person (parked), wait out an outage (held),
 // or cannot return to their queue (unrouted).
 func (c *comparison) storesFailures(name string) bool {
-	if _, isParkedOrHold := KeptFor(name); isParkedOrHold || strings.HasSuffix(name, unroutedSuffix) {
+	if _, isParkedOrHold := SourceOf(name); isParkedOrHold || strings.HasSuffix(name, unroutedSuffix) {
 		return true
 	}
 	if c.deadLetterQueues[name] { // it gets dead letters through the default exchange, which needs no binding

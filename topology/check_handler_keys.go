@@ -81,5 +81,5 @@ func (c *comparison) explainedByBinding(queue, key string) bool {
 }
 
 func overlapsAny(key string, others []string) bool {
-	return slices.ContainsFunc(others, func(other string) bool { return Overlap(key, other) })
+	return slices.ContainsFunc(others, func(other string) bool { return patternsOverlap(key, other) })
 }

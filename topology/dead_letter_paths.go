@@ -248,7 +248,7 @@ func (x *Index) possibleQueues(exchange, key string) (queues []string) {
 		e := x.exchanges[exchange]
 		for _, b := range x.from[exchange] {
 			switch {
-			case routesByKey(e) && !Overlap(b.Key, key): // the binding takes none of the keys
+			case routesByKey(e) && !patternsOverlap(b.Key, key): // the binding takes none of the keys
 			case b.ToExchange:
 				follow(b.Destination)
 			case x.queues[b.Destination] != nil:

@@ -48,7 +48,7 @@ func FuzzParseDefinitions(f *testing.F) {
 func FuzzOverlap(f *testing.F) {
 	f.Add("a.#.b", "a.b")
 	f.Fuzz(func(t *testing.T, pattern, key string) {
-		if !strings.ContainsAny(key, "*#") && Matches(pattern, key) && !Overlap(pattern, key) {
+		if !strings.ContainsAny(key, "*#") && Matches(pattern, key) && !patternsOverlap(pattern, key) {
 			t.Errorf("%q matches %q, and the two do not overlap", pattern, key)
 		}
 	})

@@ -54,8 +54,8 @@ func (n Namespace) Exchange() string { return string(n) }
 // Return is the exchange that leads back to each source queue.
 func (n Namespace) Return() string { return string(n) + returnSuffix }
 
-// Strays names the exchange and the queue for unrouted copies, whose source queue is gone.
-func (n Namespace) Strays() string { return string(n) + unroutedSuffix }
+// Unrouted names the exchange and the queue for unrouted copies, whose source queue is gone.
+func (n Namespace) Unrouted() string { return string(n) + unroutedSuffix }
 
 // Rung names the delay queue where copies from a source wait for d, such as holdfast.retry.5000.orders. The name
 // contains the delay in milliseconds, so a changed delay makes a new queue, and a rolling deploy never declares one
@@ -104,17 +104,17 @@ func (n Namespace) CrashRecord(source string) string {
 // it consumes source.
 func (n Namespace) Lock(source string) string { return nameOrHash(string(n)+lockInfix, source) }
 
-// Box names the receipt queue of a failure store. A receipt is a consumer's report on a message that the store has
+// ReceiptQueue names the receipt queue of a failure store. A receipt is a consumer's report on a message that the store has
 // replayed. name is one word, without a dot.
-func (n Namespace) Box(name string) string { return string(n) + receiptsInfix + name }
+func (n Namespace) ReceiptQueue(name string) string { return string(n) + receiptsInfix + name }
 
 // receiptQueueBytes is room for some 400,000 receipts. Then the broker drops the oldest.
 const receiptQueueBytes = 64 << 20
 
-// DeclaresBox returns the topology of a failure store's receipt queue. The queue is classic: a quorum queue without a
+// DeclaresReceiptQueue returns the topology of a failure store's receipt queue. The queue is classic: a quorum queue without a
 // majority would hold up the connections on which consumers publish their receipts.
-func (n Namespace) DeclaresBox(name string) Topology {
-	box := n.Box(name)
+func (n Namespace) DeclaresReceiptQueue(name string) Topology {
+	box := n.ReceiptQueue(name)
 	return Topology{
 		Exchanges: n.Declares().Exchanges[:1], // only n.Exchange()
 		Queues:    []Queue{{Name: box, Type: "classic", Durable: true, Arguments: map[string]any{ArgMaxLengthBytes: int64(receiptQueueBytes)}}},
@@ -138,9 +138,9 @@ func DrainMark(queue string) Exchange {
 // Hold is the queue of messages that wait through an outage.
 func Hold(source string) string { return source + holdSuffix }
 
-// KeptFor returns the source of a parked or hold queue. It goes by the name alone, in any
+// SourceOf returns the source of a parked or hold queue. It goes by the name alone, in any
 // namespace.
-func KeptFor(queue string) (source string, ok bool) {
+func SourceOf(queue string) (source string, ok bool) {
 	for _, suffix := range [...]string{ParkedSuffix, holdSuffix} {
 		if source, ok := strings.CutSuffix(queue, suffix); ok {
 			return source, true
@@ -164,14 +164,14 @@ func nameOrHash(prefix, source string) string {
 // Place is the role of one of Holdfast's own exchanges or queues. The set is closed.
 type Place string
 
-// The roles. PlaceStrays has unrouted copies, PlaceRung is a delay queue, and PlaceBox is a receipt queue.
+// The roles. PlaceUnrouted has unrouted copies, PlaceRung is a delay queue, and PlaceReceipts is a receipt queue.
 const (
 	PlaceExchange Place = "root"
 	PlaceReturn   Place = "return"
-	PlaceStrays   Place = "strays"
+	PlaceUnrouted Place = "strays"
 	PlaceRung     Place = "rung"
 	PlaceReplay   Place = "replay"
-	PlaceBox      Place = "receipts"
+	PlaceReceipts Place = "receipts"
 	PlaceParked   Place = "parked"
 	PlaceHold     Place = "hold"
 	PlaceOrder    Place = "order" // a lock or a crash record
@@ -187,7 +187,7 @@ func (n Namespace) Place(name string) Place {
 	case rest == returnSuffix, strings.HasPrefix(rest, returnSuffix+keyedInfix):
 		return PlaceReturn
 	case rest == unroutedSuffix:
-		return PlaceStrays
+		return PlaceUnrouted
 	case strings.HasPrefix(rest, retryInfix):
 		return PlaceRung
 	case strings.HasPrefix(rest, replayInfix):
@@ -195,8 +195,8 @@ func (n Namespace) Place(name string) Place {
 	case strings.HasPrefix(rest, crashesInfix), strings.HasPrefix(rest, lockInfix):
 		return PlaceOrder
 	case strings.HasPrefix(rest, receiptsInfix) && strings.Count(rest, ".") == 2: // one word follows ".receipts."
-		if _, isParkedOrHold := KeptFor(name); !isParkedOrHold { // NS.receipts.parked belongs to a source NS.receipts
-			return PlaceBox
+		if _, isParkedOrHold := SourceOf(name); !isParkedOrHold { // NS.receipts.parked belongs to a source NS.receipts
+			return PlaceReceipts
 		}
 	}
 	switch {
@@ -209,22 +209,22 @@ func (n Namespace) Place(name string) Place {
 	}
 }
 
-// Leads reports whether Holdfast uses exchange to send messages to source. Here source is any queue in which a message
+// LeadsTo reports whether Holdfast uses exchange to send messages to source. Here source is any queue in which a message
 // was found, which may also be one of Holdfast's own.
 //
 // Holdfast writes a message's error and counts into failure headers on its copy, and any publisher could forge those.
 // So a consumer trusts them only if the message came through such an exchange, which should be closed to other publishers.
 // Other names in the namespace do not count, because they may belong to an application, and be open to everybody.
-func (n Namespace) Leads(exchange, source string) bool {
+func (n Namespace) LeadsTo(exchange, source string) bool {
 	switch rest, inNamespace := strings.CutPrefix(exchange, string(n)); {
 	case !inNamespace:
 		return false
-	case rest == "", rest == returnSuffix, rest == unroutedSuffix: // Exchange, Return and Strays, which serve all queues
+	case rest == "", rest == returnSuffix, rest == unroutedSuffix: // Exchange, Return and Unrouted, which serve all queues
 		return true
 	case strings.HasPrefix(rest, replayInfix):
 		return exchange == n.Replay(source)
 	case strings.HasPrefix(rest, returnSuffix+keyedInfix):
-		return exchange == n.KeyedReturn(source) || source == n.Strays() // the unrouted queue gets what any KeyedReturn cannot route
+		return exchange == n.KeyedReturn(source) || source == n.Unrouted() // the unrouted queue gets what any KeyedReturn cannot route
 	case exchange == source && strings.HasPrefix(rest, retryInfix):
 		// The message is in a delay queue, and came through an exchange of the same name. A KeyedRung has one.
 		return strings.Contains(rest, keyedInfix)
@@ -239,16 +239,16 @@ func (n Namespace) Declares() Topology {
 	return Topology{
 		Exchanges: []Exchange{
 			{Name: n.Exchange(), Type: "direct", Durable: true},
-			{Name: n.Strays(), Type: "fanout", Durable: true},
-			{Name: n.Return(), Type: "direct", Durable: true, Arguments: map[string]any{ArgAlternate: n.Strays()}},
+			{Name: n.Unrouted(), Type: "fanout", Durable: true},
+			{Name: n.Return(), Type: "direct", Durable: true, Arguments: map[string]any{ArgAlternate: n.Unrouted()}},
 		},
-		Queues:   []Queue{{Name: n.Strays(), Type: "quorum", Durable: true}},
-		Bindings: []Binding{{Source: n.Strays(), Destination: n.Strays(), Key: n.Strays()}},
+		Queues:   []Queue{{Name: n.Unrouted(), Type: "quorum", Durable: true}},
+		Bindings: []Binding{{Source: n.Unrouted(), Destination: n.Unrouted(), Key: n.Unrouted()}},
 	}
 }
 
-// WayBack is the binding by which copies return to a source queue.
-func (n Namespace) WayBack(source string) Binding {
+// ReturnBinding is the binding by which copies return to a source queue.
+func (n Namespace) ReturnBinding(source string) Binding {
 	return Binding{Source: n.Return(), Destination: source, Key: source}
 }
 
@@ -267,15 +267,15 @@ type Source struct {
 
 func (s Source) keepsKey() bool { return s.KeepKey && !ServerNamed(s.Queue) }
 
-// DeclaresWayBack returns the part of [Namespace.DeclaresFor] that leads back to the source.
-func (n Namespace) DeclaresWayBack(s Source) Topology {
+// DeclaresReturnBinding returns the part of [Namespace.DeclaresFor] that leads back to the source.
+func (n Namespace) DeclaresReturnBinding(s Source) Topology {
 	t := n.Declares()
-	t.Bindings = append(t.Bindings, n.WayBack(s.Queue)) // even with KeepKey: other consumers of the queue may lack that option
+	t.Bindings = append(t.Bindings, n.ReturnBinding(s.Queue)) // even with KeepKey: other consumers of the queue may lack that option
 	if s.keepsKey() {
 		// Return routes by the queue's name, which such a copy does not have as its key. So the source gets a fanout
 		// exchange of its own.
 		name := n.KeyedReturn(s.Queue)
-		t.Exchanges = append(t.Exchanges, Exchange{Name: name, Type: "fanout", Durable: true, Arguments: map[string]any{ArgAlternate: n.Strays()}})
+		t.Exchanges = append(t.Exchanges, Exchange{Name: name, Type: "fanout", Durable: true, Arguments: map[string]any{ArgAlternate: n.Unrouted()}})
 		t.Bindings = append(t.Bindings, Binding{Source: name, Destination: s.Queue, Key: s.Queue})
 	}
 	return t
@@ -284,7 +284,7 @@ func (n Namespace) DeclaresWayBack(s Source) Topology {
 // DeclaresFor returns the topology that a consumer of the source declares at startup. The source
 // itself must exist.
 func (n Namespace) DeclaresFor(s Source) Topology {
-	t := n.DeclaresWayBack(s)
+	t := n.DeclaresReturnBinding(s)
 	for _, d := range s.Rungs {
 		n.addDelayQueue(&t, s, d)
 	}
@@ -339,7 +339,7 @@ func (n Namespace) Needs(s Source) []Grant {
 	// Describe what the consumer does as a manifest, which knows the grants for that.
 	m := Manifest{Declares: n.DeclaresFor(s), Consumes: []Consumption{{Queue: s.Queue}}}
 	for _, x := range m.Declares.Exchanges {
-		if x.Name != n.Strays() { // only the broker publishes to it
+		if x.Name != n.Unrouted() { // only the broker publishes to it
 			m.Publishes = append(m.Publishes, Publication{Exchange: x.Name})
 		}
 	}

@@ -106,7 +106,7 @@ func TestNames(t *testing.T) {
 	for got, want := range map[string]string{
 		n.Exchange():                            "billing-service.holdfast",
 		n.Return():                              "billing-service.holdfast.return",
-		n.Strays():                              "billing-service.holdfast.unrouted",
+		n.Unrouted():                            "billing-service.holdfast.unrouted",
 		n.Rung("orders", 1500*time.Millisecond): "billing-service.holdfast.retry.1500.orders",
 		n.SharedRung(time.Second):               "billing-service.holdfast.retry.1000",
 		n.Parked("orders", false):               "orders.parked",

@@ -169,8 +169,8 @@ func matchesWord(pattern, word string) bool {
 	return pattern == "*" || pattern == word
 }
 
-// Overlap reports whether there is a key that both patterns match.
-func Overlap(a, b string) bool { return overlap(strings.Split(a, "."), strings.Split(b, ".")) }
+// patternsOverlap reports whether there is a key that both patterns match.
+func patternsOverlap(a, b string) bool { return overlap(strings.Split(a, "."), strings.Split(b, ".")) }
 
 // overlap compares every suffix of a with every suffix of b, shortest first, and keeps the results in a table. Plain
 // recursion would take exponential time with many #. row[j] says whether a[i:] and b[j:] overlap, and below is the row

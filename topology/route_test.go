@@ -43,7 +43,7 @@ func TestOverlap(t *testing.T) {
 		{"a.b", "a", false},
 		{"#", "a.b.c", true},
 	} {
-		if Overlap(c.a, c.b) != c.want || Overlap(c.b, c.a) != c.want {
+		if patternsOverlap(c.a, c.b) != c.want || patternsOverlap(c.b, c.a) != c.want {
 			t.Errorf("%q and %q: want %v", c.a, c.b, c.want)
 		}
 	}
@@ -94,7 +94,7 @@ func TestPatternsWithManyHashesTerminate(t *testing.T) {
 	if Matches(hashes+"x", words+"a") || !Matches(hashes+"a", words+"a") {
 		t.Error("the last word decides")
 	}
-	if Overlap(hashes+"x", hashes+"y") || !Overlap(hashes+"x", words+"x") {
+	if patternsOverlap(hashes+"x", hashes+"y") || !patternsOverlap(hashes+"x", words+"x") {
 		t.Error("the last word decides whether patterns overlap")
 	}
 }

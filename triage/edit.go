@@ -97,10 +97,10 @@ func applyEdit(m *broker.Stored, action *broker.Action, change func(*broker.Stor
 }
 
 // editingSifter returns a scan that publishes edited copies. A driver's own scan would copy the bytes that it has read.
-// The copies go through the driver's publisher for replays ([broker.Courier]). If b has none, they go through Publish,
+// The copies go through the driver's publisher for replays ([broker.CopyPublisher]). If b has none, they go through Publish,
 // as in an import.
 func editingSifter(b Importer) broker.Sifter {
-	return sift.EditingSifter{Sifter: b, WithoutCourier: func(ctx context.Context, m *broker.Stored, a broker.Action) error {
+	return sift.EditingSifter{Sifter: b, WithoutCopyPublisher: func(ctx context.Context, m *broker.Stored, a broker.Action) error {
 		return b.Publish(ctx, a.Target, freshCopy(m, a))
 	}}
 }

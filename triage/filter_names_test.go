@@ -63,7 +63,7 @@ func TestDiscard_spares_the_groups_of_a_negated_topic(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			d := newTopicFixture(t)
 			wrapped := sift.EditingSifter{
-				Sifter: topicBroker{d.Broker}, WithoutCourier: func(context.Context, *broker.Stored, broker.Action) error { return nil },
+				Sifter: topicBroker{d.Broker}, WithoutCopyPublisher: func(context.Context, *broker.Stored, broker.Action) error { return nil },
 			}
 			var spared []string
 			preview := selectionOf(t, text)

@@ -93,7 +93,7 @@ func findAt(ctx context.Context, s broker.Sifter, p Place, position string, wind
 		return nil, fmt.Errorf("triage: #%s is not a position in a queue: the head is #1", position)
 	}
 	var found *broker.Stored
-	scanned, err := List(ctx, s, Place{Queue: p.Queue}, ListOptions{Look: n, Window: window}, func(m *broker.Stored) error {
+	scanned, err := List(ctx, s, Place{Queue: p.Queue}, ListOptions{ScanLimit: n, Window: window}, func(m *broker.Stored) error {
 		if m.Position == n-1 {
 			found = m
 		}

@@ -40,11 +40,11 @@ type ImportOptions struct {
 	// destination has failed. An error prevents the scan. Enter may be nil.
 	Enter func(queue, source string) error
 
-	// Told is called after each line with the counts so far. Bad is called for a line
+	// Progress is called after each line with the counts so far. Bad is called for a line
 	// that contains no message, or whose message the broker does not accept. Both may
 	// be nil.
-	Told func(Imported)
-	Bad  func(line int, err error)
+	Progress func(Imported)
+	Bad      func(line int, err error)
 
 	// Veto can refuse single messages, whose lines then count as bad. It is also asked in a dry run, and may be nil.
 	Veto Veto

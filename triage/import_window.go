@@ -20,7 +20,7 @@ type importedLine struct {
 }
 
 // isBad reports whether the line has failed for a reason of its own, so that the import can go on.
-func (l importedLine) isBad() bool { return l.unsendable || broker.OfOne(l.err) }
+func (l importedLine) isBad() bool { return l.unsendable || broker.ConcernsOneMessage(l.err) }
 
 // importWindow lets an import publish further lines while earlier ones wait for their confirmation. Another goroutine
 // does that waiting. The results are counted and reported in the order of the lines, on the import's own goroutine.
@@ -74,8 +74,8 @@ func (w *importWindow) flush() {
 func (w *importWindow) countFinished() {
 	for len(w.finished) > 0 {
 		w.count(<-w.finished)
-		if w.Told != nil { // the caller's progress callback
-			w.Told(w.outcome)
+		if w.Progress != nil { // the caller's progress callback
+			w.Progress(w.outcome)
 		}
 	}
 }

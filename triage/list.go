@@ -13,9 +13,9 @@ type ListOptions struct {
 	// Limit is the most messages to show; 0 means no limit.
 	Limit int
 
-	// Look is the most messages to examine, from the head of the queue; 0 means no
+	// ScanLimit is the most messages to examine, from the head of the queue; 0 means no
 	// limit.
-	Look int
+	ScanLimit int
 
 	// Window works as in [Bounds].
 	Window int
@@ -42,7 +42,7 @@ func List(ctx context.Context, s broker.Sifter, p Place, o ListOptions, show fun
 		shown++
 		return keepMessage, "", nil
 	})
-	scan.scanLimit = o.Look
+	scan.scanLimit = o.ScanLimit
 	scan.includeAmbiguous = o.Ambiguous
 	outcome, err := scan.run(ctx, s)
 	outcome.Moved = shown

@@ -12,7 +12,7 @@ import (
 // Parking is a broker whose parked messages can be listed.
 type Parking interface {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // OldestParked returns a function for inbox.Retention. The inbox keeps a record of each processed message to recognise

@@ -16,8 +16,8 @@ var copyPaths = map[string]func(*fixture) error{
 		_, _, err := triage.Replay(d.t.Context(), d, place, triage.ReplayOptions{Queue: source, Force: true})
 		return err
 	},
-	"edit":                   func(d *fixture) error { return editNothing(d, d) },
-	"edit without a courier": func(d *fixture) error { return editNothing(d, struct{ triage.Importer }{d}) },
+	"edit":                          func(d *fixture) error { return editNothing(d, d) },
+	"edit without a copy publisher": func(d *fixture) error { return editNothing(d, struct{ triage.Importer }{d}) },
 }
 
 func editNothing(d *fixture, b triage.Importer) error {

@@ -25,7 +25,7 @@ import (
 type Following struct {
 	replayID string
 	stop     func()
-	places   broker.Places // names the parked queue and the hold queue of a work queue; may be nil
+	places   broker.FailureQueueNamer // names the parked queue and the hold queue of a work queue; may be nil
 
 	getsReports bool // the broker can carry the consumers' reports
 
@@ -55,7 +55,7 @@ func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, er
 		replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1),
 		byIdentity: map[string][]string{}, leftInQueue: map[string]int{}, targets: map[string]*outcome.Target{}, holdIsInUse: map[string]bool{},
 	}
-	f.places, _ = s.(broker.Places)
+	f.places, _ = s.(broker.FailureQueueNamer)
 	if watcher, can := s.(broker.Watcher); can {
 		stop, err := watcher.Watch(ctx, replay, f.handleReport)
 		if err != nil {

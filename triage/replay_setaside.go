@@ -153,7 +153,7 @@ func (r *asideReplay) publish(ctx context.Context, rows []store.Aside) (sent []s
 
 // recordFailure counts a row whose copy has failed. If err concerns more than that one message, it ends the replay.
 func (r *asideReplay) recordFailure(id string, err error) {
-	if !broker.OfOne(err) {
+	if !broker.ConcernsOneMessage(err) {
 		r.fatal = cmp.Or(r.fatal, fmt.Errorf("%s: %w", id, err))
 		return
 	}

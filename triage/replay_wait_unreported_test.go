@@ -16,7 +16,7 @@ import (
 // reportless is a broker that carries no reports, and whose consumer is connected.
 type reportless struct {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 	uncountable  string
 	retriesUntil time.Time // as on SQS, where a retry is in flight
 }
@@ -72,7 +72,7 @@ func TestWait_for_our_consumer_where_it_cannot_report(t *testing.T) {
 					}
 				}
 				d := newFixture(t)
-				b := reportless{Sifter: d.Broker, Places: d.Broker, uncountable: c.uncountable}
+				b := reportless{Sifter: d.Broker, FailureQueueNamer: d.Broker, uncountable: c.uncountable}
 				failure := newCapture("one", func(c *broker.Capture) { c.FirstFailedAt = c.FailedAt.Add(-backoff) })
 				if c.before != nil {
 					c.before(failure)

@@ -30,12 +30,12 @@ type Broker struct {
 }
 
 var (
-	_ broker.Broker    = (*Broker)(nil)
-	_ broker.Sifter    = (*Broker)(nil)
-	_ broker.Publisher = (*Broker)(nil)
-	_ broker.Places    = (*Broker)(nil)
-	_ broker.Drainer   = (*Broker)(nil)
-	_ broker.Collector = (*Broker)(nil)
+	_ broker.Broker            = (*Broker)(nil)
+	_ broker.Sifter            = (*Broker)(nil)
+	_ broker.Publisher         = (*Broker)(nil)
+	_ broker.FailureQueueNamer = (*Broker)(nil)
+	_ broker.Drainer           = (*Broker)(nil)
+	_ broker.Collector         = (*Broker)(nil)
 
 	_ broker.QueueNamer         = (*Broker)(nil)
 	_ broker.FailureQueueFinder = (*Broker)(nil)
@@ -185,10 +185,10 @@ func (b *Broker) Close() error {
 }
 
 // ParkedPlace returns the name of the parked queue for queue, which no other source shares. It implements
-// [broker.Places].
+// [broker.FailureQueueNamer].
 func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	return b.names.parkedOf(queue), false
 }
 
-// HoldPlace returns the name of the hold queue for queue. It implements [broker.Places].
+// HoldPlace returns the name of the hold queue for queue. It implements [broker.FailureQueueNamer].
 func (b *Broker) HoldPlace(queue string) string { return b.names.holdOf(queue) }

@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
-// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. It sends up to ten copies in
+// OpenCopyPublisher opens a publisher for replayed messages, and implements [broker.Drainer]. It sends up to ten copies in
 // one call, and those of one message group of a FIFO queue one after the other.
-func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
+func (b *Broker) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
 	if err := b.checkOpen(); err != nil {
 		return nil, err
 	}
 	const window = 2 * maxBatchesInFlight * maxBatch // the most unconfirmed copies: enough for the batches in flight, and as many that wait
-	return sift.NewCourier(ctx, &copyBuilder{broker: b, batchers: map[string]*batcher[pendingSend]{}}, window), nil
+	return sift.NewCopyPublisher(ctx, &copyBuilder{broker: b, batchers: map[string]*batcher[pendingSend]{}}, window), nil
 }
 
-// copyBuilder makes and sends the copies of a courier, and implements [sift.CopyBuilder]. One goroutine calls it, so it
+// copyBuilder makes and sends the copies of a copy publisher, and implements [sift.CopyBuilder]. One goroutine calls it, so it
 // needs no lock.
 type copyBuilder struct {
 	broker   *Broker

@@ -59,9 +59,9 @@ func (b *Broker) identify(ctx context.Context, queue string) identity {
 		return id
 	}
 	id, err := b.lookUpIdentity(ctx, queue)
-	// Do not cache the result if the error may be a passing failure of SQS as a whole. OfOne is true for an error that
+	// Do not cache the result if the error may be a passing failure of SQS as a whole. ConcernsOneMessage is true for an error that
 	// concerns only this queue, such as that it is missing.
-	if err == nil || broker.OfOne(err) || errors.Is(err, broker.ErrPermission) {
+	if err == nil || broker.ConcernsOneMessage(err) || errors.Is(err, broker.ErrPermission) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if b.identities == nil || len(b.identities) == maxIdentities {

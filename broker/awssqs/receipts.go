@@ -17,7 +17,7 @@ import (
 // Collect passes the receipts in a receipt queue to keep, and implements [broker.Collector]. It creates a missing
 // queue.
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := cmp.Or(broker.CheckBox(box), b.checkOpen()); err != nil {
+	if err := cmp.Or(broker.CheckReceiptQueue(box), b.checkOpen()); err != nil {
 		return err
 	}
 	queue := b.names.receiptQueue(box)

@@ -142,7 +142,7 @@ func (s *storedReader) verifyDeadLetterSource(ctx context.Context, msg *rawMessa
 	}
 	leadsHere, err := s.sources.Get(broker.Target{Queue: claimed}, func() (bool, error) {
 		attrs, _, err := s.broker.queueAttributes(ctx, sibling(s.queue, claimed))
-		if broker.OfOne(err) || errors.Is(err, broker.ErrPermission) { // such as a missing queue: the claim is unproven
+		if broker.ConcernsOneMessage(err) || errors.Is(err, broker.ErrPermission) { // such as a missing queue: the claim is unproven
 			err = nil
 		}
 		// The policy is JSON, in which the ARN of the dead-letter queue ends with its name.

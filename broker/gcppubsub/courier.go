@@ -25,20 +25,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
-// courierWindow is how many copies the publisher, a "courier", has in flight. Most of them wait for verification.
-const courierWindow = 256
+// copyPublisherWindow is how many copies the publisher, a "copy publisher", has in flight. Most of them wait for verification.
+const copyPublisherWindow = 256
 
-// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. Copies with one ordering key go
+// OpenCopyPublisher opens a publisher for replayed messages, and implements [broker.Drainer]. Copies with one ordering key go
 // one after the other.
-func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
+func (b *Broker) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return sift.NewCourier(ctx, &copyBuilder{broker: b, conn: c}, courierWindow), nil
+	return sift.NewCopyPublisher(ctx, &copyBuilder{broker: b, conn: c}, copyPublisherWindow), nil
 }
 
-// copyBuilder implements [sift.CopyBuilder]: it prepares the copies that the courier then publishes.
+// copyBuilder implements [sift.CopyBuilder]: it prepares the copies that the copy publisher then publishes.
 type copyBuilder struct {
 	broker   *Broker
 	conn     *conn

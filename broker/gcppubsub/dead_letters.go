@@ -25,29 +25,29 @@ var (
 )
 
 // QueueName implements [broker.QueueNamer]. A subscription of the driver's project goes by its id, and any other by its
-// full name. TOPIC/SUBSCRIPTION stays as it is if [Broker.CheckQueueName] fails, so that the caller's next request with
+// full name. TOPIC/SUBSCRIPTION stays as it is if [Broker.checkQueueName] fails, so that the caller's next request with
 // that name checks the topic again.
 func (b *Broker) QueueName(ctx context.Context, queue string) string {
 	name, _ := b.ResolveQueue(ctx, queue) // the caller's next request refuses a wrong topic
 	return name
 }
 
-// ResolveQueue is QueueName with the error of [Broker.CheckQueueName].
+// ResolveQueue is QueueName with the error of [Broker.checkQueueName].
 func (b *Broker) ResolveQueue(ctx context.Context, queue string) (string, error) {
 	src, invalid := b.names.source(queue)
 	// Only the form TOPIC/SUBSCRIPTION needs a check. An invalid name is reported later, by the request that uses it.
 	if invalid != nil || src.namedTopic == "" {
 		return b.names.shortSubscription(queue), nil
 	}
-	if err := b.CheckQueueName(ctx, queue); err != nil {
+	if err := b.checkQueueName(ctx, queue); err != nil {
 		return queue, err
 	}
 	return src.queue, nil
 }
 
-// CheckQueueName refuses TOPIC/SUBSCRIPTION if the subscription belongs to another topic. Holdfast's commands call it,
+// checkQueueName refuses TOPIC/SUBSCRIPTION if the subscription belongs to another topic. Holdfast's commands call it,
 // so that they do not take the failed messages of shop/orders for those of mail/orders.
-func (b *Broker) CheckQueueName(ctx context.Context, queue string) error {
+func (b *Broker) checkQueueName(ctx context.Context, queue string) error {
 	src, _ := b.names.source(queue) // an invalid name has no namedTopic, and passes, as in ResolveQueue
 	if _, known := b.topicChecked.Load(queue); known || src.namedTopic == "" {
 		return nil

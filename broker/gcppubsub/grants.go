@@ -179,7 +179,7 @@ func (r *requirements) addReceipts(box string) error {
 		r.create(at, kindReceipts, sourceInfo{})
 		r.grant(at.subscription(), permGet, permConsume)
 	}
-	return broker.CheckBox(box)
+	return broker.CheckReceiptQueue(box)
 }
 
 // CheckGrants implements [broker.GrantChecker]. If the role would have to create a missing queue when it starts, it

@@ -15,7 +15,7 @@ import (
 // Collect passes the receipts in a receipt queue to keep, and implements [broker.Collector]. It creates a missing
 // queue.
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
 	c, err := b.connection(ctx)

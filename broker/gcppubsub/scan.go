@@ -185,13 +185,13 @@ func (s *scanSource) Exhausted(ctx context.Context, q sift.Quiet) (over bool, do
 	return !recalled, doubt, nil
 }
 
-// Delete acknowledges messages. A scan would go on after an error that concerns only one message ([broker.OfOne]).
+// Delete acknowledges messages. A scan would go on after an error that concerns only one message ([broker.ConcernsOneMessage]).
 // Delete reports it as an unknown outcome instead, which ends the scan: with exactly-once delivery, the other leases
 // are likely over too.
 func (s *scanSource) Delete(ctx context.Context, ids []string) []error {
 	errs := s.leaseQueue.Delete(ctx, ids)
 	for i, err := range errs {
-		if broker.OfOne(err) {
+		if broker.ConcernsOneMessage(err) {
 			errs[i] = fmt.Errorf("gcppubsub: a message was not removed and comes again: %w: %s", broker.ErrUnknown, err.Error())
 		}
 	}

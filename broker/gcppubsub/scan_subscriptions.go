@@ -174,7 +174,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	return total, nil
 }
 
-// DescribeQueue implements [broker.QueueDescriber]. It is Depth without the counts, and pulls nothing.
+// DescribeQueue implements [broker.queueDescriber]. It is Depth without the counts, and pulls nothing.
 func (b *Broker) DescribeQueue(ctx context.Context, queue string) (broker.Depth, error) {
 	c, err := b.connection(ctx)
 	if err != nil {

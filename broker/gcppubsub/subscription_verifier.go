@@ -55,7 +55,7 @@ type subscriptionVerifier struct {
 	// copies.
 	filter string
 
-	// A verifier serves a consumer's session, a scan, a courier or a publisher. onFailure is set for a publisher, and
+	// A verifier serves a consumer's session, a scan, a copy publisher or a publisher. onFailure is set for a publisher, and
 	// drops its cached destination. A publisher's verifier has no watch, because a ping does not show that a user has
 	// replaced a topic or a subscription.
 	onFailure func()

@@ -32,12 +32,12 @@ type Broker struct {
 }
 
 var (
-	_ broker.Broker    = (*Broker)(nil)
-	_ broker.Sifter    = (*Broker)(nil)
-	_ broker.Publisher = (*Broker)(nil)
-	_ broker.Places    = (*Broker)(nil)
-	_ broker.Drainer   = (*Broker)(nil)
-	_ broker.Collector = (*Broker)(nil)
+	_ broker.Broker            = (*Broker)(nil)
+	_ broker.Sifter            = (*Broker)(nil)
+	_ broker.Publisher         = (*Broker)(nil)
+	_ broker.FailureQueueNamer = (*Broker)(nil)
+	_ broker.Drainer           = (*Broker)(nil)
+	_ broker.Collector         = (*Broker)(nil)
 )
 
 var errBrokerClosed = fmt.Errorf("jetstream: %w", broker.ErrClosed)
@@ -117,7 +117,7 @@ func checkSubscription(sub broker.Subscription) (source, error) {
 	return src, nil
 }
 
-// Login connects and authenticates, and implements [broker.Door].
+// Login connects and authenticates, and implements [broker.LoginChecker].
 func (b *Broker) Login(ctx context.Context) error {
 	_, err := b.connection(ctx)
 	return err

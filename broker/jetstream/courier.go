@@ -1,6 +1,6 @@
 package jetstream
 
-// A courier ([broker.Courier]) publishes the failure store's messages to the broker again. This file builds those
+// A copy publisher ([broker.CopyPublisher]) publishes the failure store's messages to the broker again. This file builds those
 // copies, and preserves the NATS headers that a [broker.Message] cannot represent.
 
 import (
@@ -16,21 +16,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
-// A courier has up to courierWindow copies in flight. It sends those above largeCopy bytes one by one, because a stream
+// A copy publisher has up to copyPublisherWindow copies in flight. It sends those above largeCopy bytes one by one, because a stream
 // refuses messages when 128 MiB of them wait to be stored.
 const (
-	courierWindow = 512
-	largeCopy     = 128 << 10
+	copyPublisherWindow = 512
+	largeCopy           = 128 << 10
 )
 
-// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. Its copies have no Nats-Msg-Id,
+// OpenCopyPublisher opens a publisher for replayed messages, and implements [broker.Drainer]. Its copies have no Nats-Msg-Id,
 // so no stream drops one as a duplicate of its original.
-func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
+func (b *Broker) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return sift.NewCourier(ctx, copyBuilder{&router{broker: b, conn: c}}, courierWindow), nil
+	return sift.NewCopyPublisher(ctx, copyBuilder{&router{broker: b, conn: c}}, copyPublisherWindow), nil
 }
 
 // copyBuilder implements [sift.CopyBuilder]. Despite that name, it sends each copy at once, as the connection keeps

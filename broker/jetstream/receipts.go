@@ -32,14 +32,14 @@ func receiptStream(n names, box string, replicas int) jetstream.StreamConfig {
 	}
 }
 
-// Receipt implements [broker.Receipter].
-func (s *session) Receipt(box string, outcome broker.News) {
+// SendReceipt implements [broker.ReceiptSender].
+func (s *session) SendReceipt(box string, outcome broker.News) {
 	s.conn.receipts.send(s.conn.nc, box, outcome)
 }
 
 // Collect consumes a receipt queue, and implements [broker.Collector].
 func (b *Broker) Collect(ctx context.Context, box string, limits broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
 	c, err := b.connection(ctx)
@@ -72,8 +72,8 @@ const watchInfix = ".watch."
 // watch is the subject for the outcomes of a replay. No stream keeps it.
 func (n names) watch(replay string) string { return n.ns + watchInfix + replay }
 
-// Tell publishes the outcome of a replayed message, and implements [broker.Teller].
-func (s *session) Tell(replay string, n broker.News) {
+// ReportOutcome publishes the outcome of a replayed message, and implements [broker.OutcomeReporter].
+func (s *session) ReportOutcome(replay string, n broker.News) {
 	if validName(replay) {
 		s.conn.watchers.send(s.conn.nc, replay, n)
 	}

@@ -35,9 +35,9 @@ type Broker struct {
 }
 
 var (
-	_ broker.Broker  = (*Broker)(nil)
-	_ broker.Places  = (*Broker)(nil)
-	_ broker.Keyless = (*Broker)(nil)
+	_ broker.Broker            = (*Broker)(nil)
+	_ broker.FailureQueueNamer = (*Broker)(nil)
+	_ broker.Keyless           = (*Broker)(nil)
 )
 
 // Open checks conf but does not connect: if the cluster is down, the first session reports it. An error is of class

@@ -28,14 +28,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// courierWindow is the most copies that wait for their confirmation at once.
-const courierWindow = 256
+// copyPublisherWindow is the most copies that wait for their confirmation at once.
+const copyPublisherWindow = 256
 
 var errNoReplies = unsupported("a reply")
 
-// OpenCourier implements [broker.Drainer]. It returns a publisher of copies of stored messages.
-func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
-	return sift.NewCourier(ctx, &copyBuilder{broker: b}, courierWindow), nil
+// OpenCopyPublisher implements [broker.Drainer]. It returns a publisher of copies of stored messages.
+func (b *Broker) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
+	return sift.NewCopyPublisher(ctx, &copyBuilder{broker: b}, copyPublisherWindow), nil
 }
 
 // copyBuilder makes an operator's copies, for one goroutine. Its methods for [sift.CopyBuilder] start to send each copy

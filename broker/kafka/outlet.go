@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Login implements [broker.Door]: it checks that the cluster answers and accepts the login.
+// Login implements [broker.LoginChecker]: it checks that the cluster answers and accepts the login.
 func (b *Broker) Login(ctx context.Context) error {
 	// Any name will do, and the topic need not exist. Without a name, Kafka would list all topics.
 	_, err := b.cluster.describeTopics(ctx, b.names.marksTopic().name)

@@ -24,7 +24,7 @@ var (
 	_ broker.Sifter             = (*Broker)(nil)
 	_ broker.Serial             = (*Broker)(nil)
 	_ broker.Outlets            = (*Broker)(nil)
-	_ broker.Door               = (*Broker)(nil)
+	_ broker.LoginChecker       = (*Broker)(nil)
 	_ broker.Drainer            = (*Broker)(nil)
 	_ broker.Collector          = (*Broker)(nil)
 	_ broker.Watcher            = (*Broker)(nil)
@@ -85,7 +85,7 @@ func checkNeeds(n broker.Needs) (src source, err error) {
 		src, err = parseSource(n.Queue)
 	}
 	if n.Receipts != "" {
-		err = errors.Join(err, broker.CheckBox(n.Receipts)) // see boxOf
+		err = errors.Join(err, broker.CheckReceiptQueue(n.Receipts)) // see boxOf
 	}
 	for _, topic := range n.DeadLetters {
 		if !validTopic(topic) {

@@ -33,7 +33,7 @@ func (n names) receiptTopic(box string) topicSpec {
 
 // Collect implements [broker.Collector].
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
 	spec := b.names.receiptTopic(box)
@@ -64,9 +64,9 @@ func (b *Broker) sendReceipts(ctx context.Context, box string, bodies [][]byte) 
 }
 
 // tellWatcher sends the outcome of a replayed message to the command that waits for that replay.
-func tellWatcher(s broker.Receipter, replay string, n broker.News) {
+func tellWatcher(s broker.ReceiptSender, replay string, n broker.News) {
 	n.Copy = replay + " " + n.Copy
-	s.Receipt(watchBox, n)
+	s.SendReceipt(watchBox, n)
 }
 
 // Watch implements [broker.Watcher]. It polls for new receipts of replay, and passes them to report, until stop is

@@ -96,9 +96,9 @@ type session struct {
 }
 
 var (
-	_ broker.Session   = (*session)(nil)
-	_ broker.Receipter = (*session)(nil)
-	_ broker.Teller    = (*session)(nil)
+	_ broker.Session         = (*session)(nil)
+	_ broker.ReceiptSender   = (*session)(nil)
+	_ broker.OutcomeReporter = (*session)(nil)
 )
 
 // signal wakes one goroutine, and never blocks the sender.
@@ -248,16 +248,16 @@ func (s *session) nextRunnable() *delivery {
 	return d
 }
 
-// Receipt implements [broker.Receipter]. It reports the outcome n of a replayed message to the receipt topic named box.
+// SendReceipt implements [broker.ReceiptSender]. It reports the outcome n of a replayed message to the receipt topic named box.
 // The operator's replay knows the queue by the name in its messages, such as */GROUP for a list of topics, so that name
 // replaces the caller's.
-func (s *session) Receipt(box string, n broker.News) {
+func (s *session) SendReceipt(box string, n broker.News) {
 	n.Queue = s.sub.Queue
-	s.Receipts.Receipt(box, n)
+	s.Receipts.SendReceipt(box, n)
 }
 
-// Tell implements [broker.Teller]: it reports an outcome to the command that waits for a replay.
-func (s *session) Tell(replay string, n broker.News) { tellWatcher(s, replay, n) }
+// ReportOutcome implements [broker.OutcomeReporter]: it reports an outcome to the command that waits for a replay.
+func (s *session) ReportOutcome(replay string, n broker.News) { tellWatcher(s, replay, n) }
 
 // Done implements [broker.Session].
 func (s *session) Done() <-chan struct{} { return s.ctx.Done() }

@@ -10,7 +10,7 @@ import (
 
 // Broker is one client of a broker in memory. It is safe for concurrent use.
 //
-// It implements [broker.Broker], [broker.Sifter], [broker.Publisher], [broker.Outlets], [broker.Places],
+// It implements [broker.Broker], [broker.Sifter], [broker.Publisher], [broker.Outlets], [broker.FailureQueueNamer],
 // [broker.Drainer], [broker.Collector] and [broker.Surveyor]. So it can consume, scan a queue, publish (also
 // asynchronously), name the queues of failed messages, feed a database of them, and report on its queues.
 type Broker struct {
@@ -19,11 +19,11 @@ type Broker struct {
 }
 
 var (
-	_ broker.Broker    = (*Broker)(nil)
-	_ broker.Sifter    = (*Broker)(nil)
-	_ broker.Publisher = (*Broker)(nil)
-	_ broker.Outlets   = (*Broker)(nil)
-	_ broker.Places    = (*Broker)(nil)
+	_ broker.Broker            = (*Broker)(nil)
+	_ broker.Sifter            = (*Broker)(nil)
+	_ broker.Publisher         = (*Broker)(nil)
+	_ broker.Outlets           = (*Broker)(nil)
+	_ broker.FailureQueueNamer = (*Broker)(nil)
 )
 
 // New makes an empty broker.

@@ -1,7 +1,7 @@
 package membroker
 
 // This file has the broker's side of a failure store. A drain moves messages from a queue into that store, and a
-// courier publishes copies of them again. Consumers then report the outcome of each replayed message as a receipt
+// copy publisher publishes copies of them again. Consumers then report the outcome of each replayed message as a receipt
 // ([broker.News]) to a receipt queue, or "box".
 
 import (
@@ -15,9 +15,9 @@ import (
 )
 
 var (
-	_ broker.Drainer   = (*Broker)(nil)
-	_ broker.Collector = (*Broker)(nil)
-	_ broker.Receipter = (*session)(nil)
+	_ broker.Drainer       = (*Broker)(nil)
+	_ broker.Collector     = (*Broker)(nil)
+	_ broker.ReceiptSender = (*session)(nil)
 )
 
 // nativeTrusted is the key in [broker.Stored].Native, the driver's own data, that carries entry.trusted through a
@@ -138,8 +138,8 @@ func (b *Broker) Undrain(ctx context.Context, queue string) error {
 	return b.withLock(ctx, func() { delete(b.server.drained, queue) })
 }
 
-// OpenCourier implements [broker.Drainer]. The courier is synchronous: Send and Return call done before they return.
-func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
+// OpenCopyPublisher implements [broker.Drainer]. The copy publisher is synchronous: Send and Return call done before they return.
+func (b *Broker) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
 	c := &copyPublisher{broker: b}
 	if err := b.withLock(ctx, func() { c.ctx, c.cancel = context.WithCancel(ctx) }); err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
 	return c, nil
 }
 
-// copyPublisher implements [broker.Courier].
+// copyPublisher implements [broker.CopyPublisher].
 type copyPublisher struct {
 	broker *Broker
 	ctx    context.Context
@@ -163,7 +163,7 @@ func (c *copyPublisher) Send(m *broker.Stored, a broker.Action, done func(error)
 		to := broker.Target{Queue: m.Message.ReplyTo}
 		done(c.store(newEntry(replyMessage(a.Reply, m.Message), to), to))
 	default:
-		done(fmt.Errorf("membroker: a courier needs a copy or a reply: %w", broker.ErrConfig))
+		done(fmt.Errorf("membroker: a copy publisher needs a copy or a reply: %w", broker.ErrConfig))
 	}
 }
 
@@ -191,7 +191,7 @@ func entryOf(m *broker.Stored) *entry {
 // Collect declares the receipt queue of box, and passes its receipts to keep in batches. It implements
 // [broker.Collector].
 func (b *Broker) Collect(ctx context.Context, box string, limits broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
 	if err := b.withLock(ctx, func() { b.server.declare(receiptQueue(box)) }); err != nil {
@@ -200,11 +200,11 @@ func (b *Broker) Collect(ctx context.Context, box string, limits broker.Batch, k
 	if err := keep(ctx, nil); err != nil { // an empty batch signals that the receipt queue exists
 		return err
 	}
-	return b.Drain(ctx, receiptQueue(box), limits, broker.KeepNews(keep))
+	return b.Drain(ctx, receiptQueue(box), limits, broker.KeepReceipts(keep))
 }
 
-// Receipt adds n to the receipt queue of box, or drops it if there is no such queue. It implements [broker.Receipter].
-func (s *session) Receipt(box string, n broker.News) {
+// SendReceipt adds n to the receipt queue of box, or drops it if there is no such queue. It implements [broker.ReceiptSender].
+func (s *session) SendReceipt(box string, n broker.News) {
 	body, err := json.Marshal(n)
 	s.server.lock()
 	defer s.server.unlock()

@@ -124,7 +124,7 @@ func (b *Broker) Unblock() {
 }
 
 // DeleteQueue deletes a queue with its messages. Its consumers get [broker.ErrDetached]. If it is one of the queues for
-// failed messages ([ParkedQueue], [HoldQueue], or a [RungQueue], which serves one retry delay), copies for it fail with
+// failed messages ([ParkedQueue], [HoldQueue], or a [rungQueue], which serves one retry delay), copies for it fail with
 // [broker.ErrUnrouted] until a new session declares it again. An unknown name is ignored.
 func (b *Broker) DeleteQueue(name string) {
 	b.server.lock()

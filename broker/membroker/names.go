@@ -18,13 +18,13 @@ func ParkedQueue(queue string) string { return queue + ".parked" }
 // HoldQueue is the name of the queue in which held messages of queue wait, until they are tried again.
 func HoldQueue(queue string) string { return queue + ".hold" }
 
-// ParkedPlace implements [broker.Places].
+// ParkedPlace implements [broker.FailureQueueNamer].
 func (*Broker) ParkedPlace(queue string) (name string, shared bool) { return ParkedQueue(queue), false }
 
-// HoldPlace implements [broker.Places].
+// HoldPlace implements [broker.FailureQueueNamer].
 func (*Broker) HoldPlace(queue string) string { return HoldQueue(queue) }
 
-// RungQueue is the name of the delay queue in which messages wait for a retry after delay. All queues share it.
-func RungQueue(delay time.Duration) string {
+// rungQueue is the name of the delay queue in which messages wait for a retry after delay. All queues share it.
+func rungQueue(delay time.Duration) string {
 	return fmt.Sprintf("holdfast.retry.%d", delay.Milliseconds())
 }

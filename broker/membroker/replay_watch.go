@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Tell reports the outcome of a replayed message to whoever watches that replay. It implements [broker.Teller].
-func (s *session) Tell(replay string, n broker.News) {
+// ReportOutcome reports the outcome of a replayed message to whoever watches that replay. It implements [broker.OutcomeReporter].
+func (s *session) ReportOutcome(replay string, n broker.News) {
 	s.server.lock()
 	defer s.server.unlock()
 	if report := s.server.watchers[replay]; report != nil {

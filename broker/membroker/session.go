@@ -59,7 +59,7 @@ func (s *session) declareFailureQueues() {
 	}
 	if s.caps.Delay {
 		for _, delay := range s.sub.Rungs {
-			s.server.declare(RungQueue(delay))
+			s.server.declare(rungQueue(delay))
 		}
 	}
 }

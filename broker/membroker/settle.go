@@ -91,7 +91,7 @@ func (d *delivery) prepareDelay(p *pendingSettlement, s broker.Settlement) error
 		p.redeliverAfter = s.WholeDelay()
 		return nil
 	}
-	return d.prepareWait(p, s, d.session.caps.Delay, RungQueue(s.Delay), s.Delay)
+	return d.prepareWait(p, s, d.session.caps.Delay, rungQueue(s.Delay), s.Delay)
 }
 
 // prepareCopy prepares a copy for the queue named to. supported says whether the broker has the capability for s.

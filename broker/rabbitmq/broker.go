@@ -52,14 +52,14 @@ type Broker struct {
 }
 
 var (
-	_ broker.Broker    = (*Broker)(nil)
-	_ broker.Sifter    = (*Broker)(nil)
-	_ broker.Publisher = (*Broker)(nil)
-	_ broker.Places    = (*Broker)(nil)
-	_ broker.Drainer   = (*Broker)(nil)
-	_ broker.Collector = (*Broker)(nil)
-	_ broker.Receipter = (*session)(nil)
-	_ broker.Outlets   = (*Broker)(nil)
+	_ broker.Broker            = (*Broker)(nil)
+	_ broker.Sifter            = (*Broker)(nil)
+	_ broker.Publisher         = (*Broker)(nil)
+	_ broker.FailureQueueNamer = (*Broker)(nil)
+	_ broker.Drainer           = (*Broker)(nil)
+	_ broker.Collector         = (*Broker)(nil)
+	_ broker.ReceiptSender     = (*session)(nil)
+	_ broker.Outlets           = (*Broker)(nil)
 )
 
 // Open checks conf but does not connect. If the broker is down, opening the first session fails, and nothing else is held

@@ -423,7 +423,7 @@ func asUser(m amqp.Publishing, user string) amqp.Publishing {
 	return m
 }
 
-// Login implements [broker.Door]. It checks that the broker lets these credentials into the virtual host. An existing
+// Login implements [broker.LoginChecker]. It checks that the broker lets these credentials into the virtual host. An existing
 // connection proves nothing if the credentials have changed since, so call it on a newly opened Broker.
 func (b *Broker) Login(ctx context.Context) error {
 	if err := b.acquire(); err != nil {

@@ -220,7 +220,7 @@ func (s *session) pauseOverdue(tag string) error {
 	// return to it, so restore that.
 	d := &declarer{ctx: s.ctx, conn: s.conn}
 	defer d.close()
-	if err := d.bind(s.names.WayBack(s.sub.Queue)); err != nil {
+	if err := d.bind(s.names.ReturnBinding(s.sub.Queue)); err != nil {
 		return err
 	}
 	s.sub.OnOverdue()

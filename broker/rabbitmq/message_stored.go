@@ -19,7 +19,7 @@ import (
 //
 // There are two records of the origin: Holdfast's failure headers, and x-death, to which RabbitMQ adds an entry, a
 // "death", when it dead-letters a message. A producer can forge the first, and on RabbitMQ 3 also the second
-// (server.trustsClientXDeath). n.Leads(exchange, queue) reports whether exchange is one through which Holdfast sends to
+// (server.trustsClientXDeath). n.LeadsTo(exchange, queue) reports whether exchange is one through which Holdfast sends to
 // queue. Those should be closed to other publishers.
 
 // toStored returns the message as a read of queue shows it, and sets raw's origin to the most trustworthy one. Failure
@@ -39,7 +39,7 @@ func (raw *rawMessage) toStored(n names, server serverVersion, queue string, pos
 	} else {
 		_, hasXDeath := raw.msg.Headers[headerDeath]
 		raw.originUnverified = hasXDeath && server.trustsClientXDeath()
-		source, isParkedOrHold := topology.KeptFor(queue) // goes by the name: "orders" for "orders.parked"
+		source, isParkedOrHold := topology.SourceOf(queue) // goes by the name: "orders" for "orders.parked"
 		switch {
 		case diedAsRetry:
 			// This is RabbitMQ 3, where x-death may be forged too. So keep the origin from the failure headers.
@@ -73,12 +73,12 @@ func (raw *rawMessage) otherNamespace(n names, queue string) string {
 	if raw.key != queue || !raw.hasTrustedCapture(n, queue) {
 		return "" // no consumer has published it here
 	}
-	if n.Leads(raw.exchange, queue) {
+	if n.LeadsTo(raw.exchange, queue) {
 		return "" // the exchange is n's
 	}
 	// A consumer records a reason when it parks a message. Without one, the exchange is taken for a dead-letter exchange,
 	// which may lead to a parked queue too.
-	source, _ := topology.KeptFor(queue)
+	source, _ := topology.SourceOf(queue)
 	if raw.capture.Reason == "" && queue != topology.Hold(source) {
 		return ""
 	}
@@ -90,12 +90,12 @@ func (raw *rawMessage) otherNamespace(n names, queue string) string {
 // exchange, which may be that of another namespace, needs a binding to the queue. The default one lets its publishers
 // reach every queue.
 func (raw *rawMessage) hasTrustedCapture(n names, queue string) bool {
-	_, isParkedOrHold := topology.KeptFor(queue)
+	_, isParkedOrHold := topology.SourceOf(queue)
 	if raw.capture == nil {
 		return false
 	}
 	routedToOwnQueue := isParkedOrHold && raw.exchange != ""
-	return n.Leads(raw.exchange, queue) || routedToOwnQueue
+	return n.LeadsTo(raw.exchange, queue) || routedToOwnQueue
 }
 
 // deadLetteredAfterReturn reports whether the message is a copy that Holdfast had returned to a queue, and that the
@@ -106,7 +106,7 @@ func (raw *rawMessage) deadLetteredAfterReturn(n names) bool {
 		return false
 	}
 	latest, _ := deaths[0].(amqp.Table)
-	return n.Leads(headerText(latest[deathExchange]), headerText(latest[deathQueue]))
+	return n.LeadsTo(headerText(latest[deathExchange]), headerText(latest[deathQueue]))
 }
 
 // deathRecord is what x-death says about the queue in which a message first failed.

@@ -57,7 +57,7 @@ func (b *Broker) isUnused(ctx context.Context, queue string, depth broker.Depth)
 
 // listNamespaces returns the driver's own namespace, the default one, and any that the management API shows: AMQP
 // cannot list queues. It recognises a namespace by its shared parked queue together with its queue for unrouted copies
-// (Strays).
+// (Unrouted).
 func (b *Broker) listNamespaces(ctx context.Context) (namespaces []string, err error) {
 	namespaces = []string{b.conf.Namespace, DefaultNamespace}
 	var queues []string
@@ -68,7 +68,7 @@ func (b *Broker) listNamespaces(ctx context.Context) (namespaces []string, err e
 		err = fmt.Errorf("rabbitmq: %w: a list of the queues: %s", broker.ErrUnsupported, err.Error())
 	}
 	for _, queue := range queues {
-		if namespace, is := strings.CutSuffix(queue, topology.ParkedSuffix); is && slices.Contains(queues, namesOf(namespace).Strays()) {
+		if namespace, is := strings.CutSuffix(queue, topology.ParkedSuffix); is && slices.Contains(queues, namesOf(namespace).Unrouted()) {
 			namespaces = append(namespaces, namespace)
 		}
 	}

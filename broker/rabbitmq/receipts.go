@@ -33,31 +33,31 @@ const (
 // first call of keep is empty, and comes once the queue exists. Receipts come from the consumers of the Broker's own
 // namespace, and of those given to [Broker.CollectFrom].
 func (b *Broker) Collect(ctx context.Context, box string, limits broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
-	queue := namesOf(b.conf.Namespace).Box(box)
-	if err := b.withDeclarer(ctx, queue, func(d *declarer) error { return d.declareTopology(d.DeclaresBox(box)) }); err != nil {
+	queue := namesOf(b.conf.Namespace).ReceiptQueue(box)
+	if err := b.withDeclarer(ctx, queue, func(d *declarer) error { return d.declareTopology(d.DeclaresReceiptQueue(box)) }); err != nil {
 		return err
 	}
 	if err := keep(ctx, nil); err != nil {
 		return err
 	}
 	b.queueInfos.set(queue, queueInfo{queueType: queueClassic}) // it was just declared as such, so no lookup need ask
-	// A drain reads the queue in batches, and acknowledges each after store has kept it. KeepNews decodes the receipts.
-	return (&queueDrain{broker: b, queue: queue, queueType: queueClassic, batchLimits: limits, store: broker.KeepNews(keep)}).run(ctx)
+	// A drain reads the queue in batches, and acknowledges each after store has kept it. KeepReceipts decodes the receipts.
+	return (&queueDrain{broker: b, queue: queue, queueType: queueClassic, batchLimits: limits, store: broker.KeepReceipts(keep)}).run(ctx)
 }
 
 // CollectFrom routes the receipts of another namespace's consumers to the receipt queue of box, which it creates if
 // necessary. The binding lasts as long as that queue. It needs the read permission on that namespace's exchange.
 func (b *Broker) CollectFrom(ctx context.Context, box, namespace string) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
-	queue, other := namesOf(b.conf.Namespace).Box(box), namesOf(namespace)
+	queue, other := namesOf(b.conf.Namespace).ReceiptQueue(box), namesOf(namespace)
 	return b.withDeclarer(ctx, queue, func(d *declarer) error {
-		t := d.DeclaresBox(box) // the receipt queue, with its binding in our own namespace
-		t.Bindings = append(t.Bindings, topology.Binding{Source: other.Exchange(), Destination: queue, Key: other.Box(box)})
+		t := d.DeclaresReceiptQueue(box) // the receipt queue, with its binding in our own namespace
+		t.Bindings = append(t.Bindings, topology.Binding{Source: other.Exchange(), Destination: queue, Key: other.ReceiptQueue(box)})
 		return d.declareTopology(t)
 	})
 }
@@ -72,9 +72,9 @@ type receiptPublisher struct {
 	startedAt time.Time
 }
 
-// Receipt implements [broker.Receipter]: it publishes a receipt without waiting. It starts a publisher on first use,
+// SendReceipt implements [broker.ReceiptSender]: it publishes a receipt without waiting. It starts a publisher on first use,
 // and replaces one that has failed.
-func (s *session) Receipt(box string, n broker.News) {
+func (s *session) SendReceipt(box string, n broker.News) {
 	r := &s.receipts
 	body, err := json.Marshal(n)
 	r.mu.Lock()
@@ -92,7 +92,7 @@ func (s *session) Receipt(box string, n broker.News) {
 	}
 	r.inflight.add()
 	r.publisher.publish(&publishRequest{
-		exchange: s.names.Exchange(), key: s.names.Box(box), done: func(error) { r.inflight.done() },
+		exchange: s.names.Exchange(), key: s.names.ReceiptQueue(box), done: func(error) { r.inflight.done() },
 		// The publisher adds a header.
 		msg: amqp.Publishing{Headers: amqp.Table{}, Body: body, DeliveryMode: amqp.Persistent},
 	})
@@ -142,7 +142,7 @@ func (r *receiptPublisher) stop() {
 // may come from a forged header, so ok is false for any id that could lead to another queue.
 func (n names) watchQueue(replay string) (name string, ok bool) {
 	name = n.Exchange() + ".watch." + replay
-	_, kept := topology.KeptFor(name) // the id "parked" or "hold" would name a queue of the source <namespace>.watch
+	_, kept := topology.SourceOf(name) // the id "parked" or "hold" would name a queue of the source <namespace>.watch
 	isOneWord := replay != "" && !strings.Contains(replay, ".")
 	return name, !kept && isOneWord && len(name) <= wire.MaxShortString
 }
@@ -151,8 +151,8 @@ func (n names) watchQueue(replay string) (name string, ok bool) {
 // them, because their messages are already acknowledged.
 const maxReplayOutcomeBytes = 4 << 20
 
-// Tell implements [broker.Teller]: it reports the outcome of a replayed message.
-func (s *session) Tell(replay string, n broker.News) {
+// ReportOutcome implements [broker.OutcomeReporter]: it reports the outcome of a replayed message.
+func (s *session) ReportOutcome(replay string, n broker.News) {
 	if !s.returnRoute.mayPublish() {
 		return
 	}

@@ -12,7 +12,7 @@ func TestReplayOutcomesAreBoundedWhileTheBrokerBlocks(t *testing.T) {
 	const told = 5000
 	s, news := &session{names: namesOf("ns"), copies: &publisher{}}, broker.News{Error: strings.Repeat("e", 2000)}
 	for range told {
-		s.Tell("r", news)
+		s.ReportOutcome("r", news)
 	}
 	waiting := s.copies.queue
 	if len(waiting) == told {
@@ -21,7 +21,7 @@ func TestReplayOutcomesAreBoundedWhileTheBrokerBlocks(t *testing.T) {
 	for _, j := range waiting {
 		j.done(nil)
 	}
-	if s.Tell("r", news); len(s.copies.queue) == len(waiting) {
+	if s.ReportOutcome("r", news); len(s.copies.queue) == len(waiting) {
 		t.Error("there is no more news after the alarm")
 	}
 }

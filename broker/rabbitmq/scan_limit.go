@@ -417,13 +417,13 @@ func (s *scanRun) copyAll(ctx context.Context, tags []uint64, confirmed func(tag
 	if len(tags) == 0 {
 		return nil, nil
 	}
-	copies, err := s.broker.OpenCourier(ctx)
+	copies, err := s.broker.OpenCopyPublisher(ctx)
 	if err != nil {
 		return tags, err
 	}
 	defer copies.Close()
 	for batch := range slices.Chunk(tags, maxCopiesInFlight) {
-		if failure != nil && !broker.OfOne(failure) {
+		if failure != nil && !broker.ConcernsOneMessage(failure) {
 			left = append(left, batch...)
 			continue
 		}
@@ -438,7 +438,7 @@ func (s *scanRun) copyAll(ctx context.Context, tags []uint64, confirmed func(tag
 }
 
 // copyBatch copies some messages at once, and returns the outcome of each when all are known.
-func (s *scanRun) copyBatch(copies broker.Courier, tags []uint64, confirmed func(tag uint64, done func(error))) []error {
+func (s *scanRun) copyBatch(copies broker.CopyPublisher, tags []uint64, confirmed func(tag uint64, done func(error))) []error {
 	outcomes := make([]error, len(tags))
 	var pending sync.WaitGroup // the deferred Wait lets the callbacks fill outcomes before the caller sees it
 	defer pending.Wait()

@@ -40,7 +40,7 @@ func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queue
 	if err != nil {
 		return nil, err
 	}
-	if _, ours := topology.KeptFor(search.Queue); ours { // a parked or hold queue
+	if _, ours := topology.SourceOf(search.Queue); ours { // a parked or hold queue
 		return nil, classified(broker.ErrUnsupported, "name the queue that the service consumes, not %q", search.Queue)
 	}
 	s := &suspectSearch{broker: b, Search: search, rules: search.Rules(ctx, search.Queue), picker: search.NewPicker()}
@@ -568,7 +568,7 @@ func (p *suspectParker) publishFrom(s *queueScanner) {
 		headers := filterHeaders(raw.msg.Headers, keptOnCopy)
 		// headerDeadLetter keeps a message's x-death record for its handler. A producer may have forged it, unless the
 		// message came through one of Holdfast's exchanges.
-		if viaOwnExchange := p.Leads(raw.exchange, p.queue); !viaOwnExchange {
+		if viaOwnExchange := p.LeadsTo(raw.exchange, p.queue); !viaOwnExchange {
 			delete(headers, headerDeadLetter)
 		}
 		// A producer may have chosen the origin that the headers name, or they name another queue than the source. The

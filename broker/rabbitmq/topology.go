@@ -117,7 +117,7 @@ func (l layout) stages() [][]declareStep {
 	stages := topologyStages(t)
 	last := len(stages) - 1
 	for _, x := range t.Exchanges {
-		if x.Name != l.Strays() { // the exchange for unrouted copies: only the broker publishes there
+		if x.Name != l.Unrouted() { // the exchange for unrouted copies: only the broker publishes there
 			stages[last] = append(stages[last], func(d *declarer) error { return d.checkWritable(x.Name) })
 		}
 	}
@@ -416,7 +416,7 @@ func (l layout) returnPath() returnPath {
 
 // topology returns the exchanges and bindings that lead from the delay queues back to the source.
 func (p returnPath) topology() topology.Topology {
-	return p.names.DeclaresWayBack(topology.Source{Queue: p.queue, KeepKey: p.keepKey})
+	return p.names.DeclaresReturnBinding(topology.Source{Queue: p.queue, KeepKey: p.keepKey})
 }
 
 func (p returnPath) delayQueue(delay time.Duration) string {

@@ -50,8 +50,8 @@ func TestReplayOutcomesCannotReachParkedOrHoldQueues(t *testing.T) {
 		if name, ok := n.watchQueue(word); ok {
 			t.Errorf("news can go to %s", name)
 		}
-		if broker.CheckBox(word) == nil || n.Place(n.Box(word)) != place {
-			t.Errorf("%s counts as a box", n.Box(word))
+		if broker.CheckReceiptQueue(word) == nil || n.Place(n.ReceiptQueue(word)) != place {
+			t.Errorf("%s counts as a box", n.ReceiptQueue(word))
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (info queueInfo) check(queue string) error {
 // That is so if it is auto-delete, or if that is not known, as for a server-named queue, or one that the user may not
 // configure. But a quorum queue cannot be auto-delete, and Holdfast does not declare its parked and hold queues so.
 func (info queueInfo) mayAutoDelete(queue string) bool {
-	_, ours := topology.KeptFor(queue) // by its name, a parked or hold queue
+	_, ours := topology.SourceOf(queue) // by its name, a parked or hold queue
 	if info.queueType == queueQuorum {
 		return false
 	}

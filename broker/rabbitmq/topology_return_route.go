@@ -13,7 +13,7 @@ import (
 )
 
 // A retry waits in a delay queue, from which the broker dead-letters it back to its source. If somebody deletes an
-// exchange or a binding on that route, no publish fails: the retries end in the unrouted queue (names.Strays), or get
+// exchange or a binding on that route, no publish fails: the retries end in the unrouted queue (names.Unrouted), or get
 // stuck or lost. This file notices that, and declares the route again.
 //
 // The route is a return exchange (returnPath.exchange), the source's binding to it, and its alternate exchange. That
@@ -62,12 +62,12 @@ func (r *returnRoute) check(ctx context.Context) error {
 func (r *returnRoute) repair(ctx context.Context) error {
 	s := r.session
 	// sharedChecks may return the recent answer to another session instead of asking. The text is the key for that.
-	unrouted, err := s.conn.sharedChecks.check(ctx, r, "queue "+s.names.Strays(), func() (int, error) {
-		q, err := pollQueue(ctx, s.conn, s.names.Strays())
+	unrouted, err := s.conn.sharedChecks.check(ctx, r, "queue "+s.names.Unrouted(), func() (int, error) {
+		q, err := pollQueue(ctx, s.conn, s.names.Unrouted())
 		return q.Messages, err
 	})
 	if errors.Is(err, broker.ErrMissing) {
-		return r.redeclare(ctx, fmt.Sprintf("queue %q", s.names.Strays()))
+		return r.redeclare(ctx, fmt.Sprintf("queue %q", s.names.Unrouted()))
 	}
 	if gone := r.deletedExchange(ctx); gone != "" {
 		return r.redeclare(ctx, fmt.Sprintf("exchange %q", gone))
@@ -93,14 +93,14 @@ func (r *returnRoute) repair(ctx context.Context) error {
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf(
 		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q, "+
 			"or the broker has restarted; queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
-		s.names.Strays(), unrouted, s.returnPath.exchange(), s.sub.Queue)})
+		s.names.Unrouted(), unrouted, s.returnPath.exchange(), s.sub.Queue)})
 	return nil
 }
 
 // deletedExchange returns the name of an exchange on the route that is known to be gone, or "".
 func (r *returnRoute) deletedExchange(ctx context.Context) string {
 	s := r.session
-	for _, name := range []string{s.returnPath.exchange(), s.names.Strays()} {
+	for _, name := range []string{s.returnPath.exchange(), s.names.Unrouted()} {
 		_, err := s.conn.sharedChecks.check(ctx, r, "exchange "+name, func() (int, error) { return 0, pollExchange(ctx, s.conn, name) })
 		switch {
 		case errors.Is(err, broker.ErrMissing):

@@ -34,12 +34,12 @@ type Broker struct {
 }
 
 var (
-	_ broker.Broker    = (*Broker)(nil)
-	_ broker.Sifter    = (*Broker)(nil)
-	_ broker.Publisher = (*Broker)(nil)
-	_ broker.Places    = (*Broker)(nil)
-	_ broker.Drainer   = (*Broker)(nil)
-	_ broker.Collector = (*Broker)(nil)
+	_ broker.Broker            = (*Broker)(nil)
+	_ broker.Sifter            = (*Broker)(nil)
+	_ broker.Publisher         = (*Broker)(nil)
+	_ broker.FailureQueueNamer = (*Broker)(nil)
+	_ broker.Drainer           = (*Broker)(nil)
+	_ broker.Collector         = (*Broker)(nil)
 
 	_ optional.Filterer     = (*Broker)(nil)
 	_ optional.StartChecker = (*Broker)(nil)

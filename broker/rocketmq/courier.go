@@ -1,6 +1,6 @@
 package rocketmq
 
-// Holdfast can drain failed messages from a topic into the failure store. A courier publishes them from there again.
+// Holdfast can drain failed messages from a topic into the failure store. A copy publisher publishes them from there again.
 // This file saves what RocketMQ knows of a message beyond [broker.Message], and rebuilds the message.
 
 import (
@@ -13,17 +13,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
-// courierWindow is the most sends in flight. It is small, because a broker refuses a send that has waited 200 ms for
+// copyPublisherWindow is the most sends in flight. It is small, because a broker refuses a send that has waited 200 ms for
 // its turn.
-const courierWindow = 16
+const copyPublisherWindow = 16
 
-// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer].
+// OpenCopyPublisher opens a publisher for replayed messages, and implements [broker.Drainer].
 //
 // A broker stores the requests of one connection in any order. To keep their order, copies are sent one after the other
 // if they share a sharding key, or if their target queue is a plain topic (and not TOPIC/GROUP), such as a parked or
 // dead-letter topic.
-func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
-	return sift.NewCourier(ctx, &copyBuilder{broker: b, targets: targetCache{}}, courierWindow), nil
+func (b *Broker) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
+	return sift.NewCopyPublisher(ctx, &copyBuilder{broker: b, targets: targetCache{}}, copyPublisherWindow), nil
 }
 
 // copyBuilder implements [sift.CopyBuilder].

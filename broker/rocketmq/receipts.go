@@ -17,7 +17,7 @@ import (
 
 // Collect creates a receipt queue if it is missing, and passes its receipts to keep. It implements [broker.Collector].
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := broker.CheckBox(box); err != nil {
+	if err := broker.CheckReceiptQueue(box); err != nil {
 		return err
 	}
 	topic := b.names.receiptQueue(box)

@@ -118,7 +118,7 @@ func (k *tombstoneLog) writeAll(ctx context.Context, list []tombstone) (errs []e
 		}
 		k.topicExists = true
 	}
-	for chunk := range slices.Chunk(list, courierWindow) { // a broker refuses sends if too many wait at once
+	for chunk := range slices.Chunk(list, copyPublisherWindow) { // a broker refuses sends if too many wait at once
 		errs = append(errs, sift.InParallel(chunk, func(stone tombstone) error { return k.publish(ctx, stone) })...)
 	}
 	// Wait until each stored tombstone can be read. One wait reads all that is new into k, so it usually covers the

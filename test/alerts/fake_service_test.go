@@ -25,7 +25,7 @@ type systemState struct {
 	outbox  store.Status
 	inboxes []store.InboxStatus
 	asides  []store.AsideGroup
-	broker  telemetry.BrokerLook
+	broker  telemetry.BrokerSnapshot
 	down    error            // of the database
 	events  []holdfast.Event // of this scrape
 }
@@ -33,8 +33,8 @@ type systemState struct {
 // healthyState is a system at work in which nothing is wrong. n counts scrapes.
 func healthyState(n int64) systemState {
 	now := time.Now()
-	queue := func(name, role string, messages, consumers int64) telemetry.QueueLook {
-		return telemetry.QueueLook{VHost: "/", Queue: name, Role: role, Messages: messages, Ready: messages, Consumers: consumers}
+	queue := func(name, role string, messages, consumers int64) telemetry.QueueSnapshot {
+		return telemetry.QueueSnapshot{VHost: "/", Queue: name, Role: role, Messages: messages, Ready: messages, Consumers: consumers}
 	}
 	return systemState{
 		health: holdfast.Health{
@@ -51,15 +51,15 @@ func healthyState(n int64) systemState {
 		}},
 		inboxes: []store.InboxStatus{{Consumer: "billing", Count: 1000, Duplicates: 7}},
 		asides:  []store.AsideGroup{{Consumer: "billing", Reason: "gap", Count: 1, Oldest: time.Minute}},
-		broker: telemetry.BrokerLook{
+		broker: telemetry.BrokerSnapshot{
 			Up: true, ExaminedAt: now,
-			Queues: []telemetry.QueueLook{
+			Queues: []telemetry.QueueSnapshot{
 				queue("orders", "source", 2, 1), queue("orders.parked", "parked", 5, 0), queue("orders.hold", "hold", 3, 1),
 				queue("holdfast.retry.1000", "rung", 4, 0), queue("holdfast.unrouted", "strays", 0, 0), queue("nightly", "source", 900, 0),
 			},
-			Parked: []telemetry.ParkedLook{{VHost: "/", Queue: "orders.parked", Oldest: time.Hour}},
-			Alarms: []telemetry.AlarmLook{{VHost: "/", Queue: "nightly", Role: "source"}},
-			Nodes:  []telemetry.NodeLook{{Node: "rabbit@a"}},
+			Parked: []telemetry.ParkedSnapshot{{VHost: "/", Queue: "orders.parked", Oldest: time.Hour}},
+			Alarms: []telemetry.AlarmSnapshot{{VHost: "/", Queue: "nightly", Role: "source"}},
+			Nodes:  []telemetry.NodeSnapshot{{Node: "rabbit@a"}},
 		},
 		events: []holdfast.Event{{Kind: holdfast.EventDone, Queue: "orders", Attempt: 1, Duration: time.Millisecond}},
 	}
@@ -98,13 +98,13 @@ func newFakeService(t *testing.T) *fakeService {
 	tel.WatchInbox(database{w})
 	tel.WatchSetAsides(database{w})
 	tel.WatchBroker(w.brokerSnapshot)
-	tel.WatchStore(func(ctx context.Context) (telemetry.StoreLook, error) {
+	tel.WatchStore(func(ctx context.Context) (telemetry.StoreSnapshot, error) {
 		_, err := database{w}.Status(ctx)
-		return telemetry.StoreLook{Queues: []telemetry.StoredLook{{Broker: "default", Queue: "orders.parked"}}}, err
+		return telemetry.StoreSnapshot{Queues: []telemetry.StoredSnapshot{{Broker: "default", Queue: "orders.parked"}}}, err
 	}, func() error { return nil })
-	tel.WatchServer(func() telemetry.ServerLook {
+	tel.WatchServer(func() telemetry.ServerSnapshot {
 		_, err := database{w}.Status(t.Context())
-		look := telemetry.ServerLook{Up: err == nil}
+		look := telemetry.ServerSnapshot{Up: err == nil}
 		if !w.brokerSnapshot().Up {
 			look.Failing = []telemetry.BrokerQueue{{Broker: "default"}}
 		}
@@ -140,7 +140,7 @@ func (w *fakeService) snapshot() systemState {
 	return w.now
 }
 
-func (w *fakeService) brokerSnapshot() telemetry.BrokerLook { return w.snapshot().broker }
+func (w *fakeService) brokerSnapshot() telemetry.BrokerSnapshot { return w.snapshot().broker }
 
 type consumer struct{ w *fakeService }
 
@@ -167,8 +167,8 @@ func (d database) AsideReasons(context.Context) ([]store.AsideGroup, error) {
 	return s.asides, s.down
 }
 
-func (s *systemState) queue(name string) *telemetry.QueueLook {
-	i := slices.IndexFunc(s.broker.Queues, func(q telemetry.QueueLook) bool { return q.Queue == name })
+func (s *systemState) queue(name string) *telemetry.QueueSnapshot {
+	i := slices.IndexFunc(s.broker.Queues, func(q telemetry.QueueSnapshot) bool { return q.Queue == name })
 	return &s.broker.Queues[i]
 }
 

@@ -28,11 +28,11 @@ func TestA_returned_dead_letter_names_only_a_source_that_leads_there(t *testing.
 	s := newTestEnv(t, kumoURL(t), standardQueues)
 	queue, dead := s.newDeadLetters(t, 1)
 	b, outcome := s.open(t).(broker.Drainer), make(chan error, 1)
-	courier, err := b.OpenCourier(t.Context())
+	copyPublisher, err := b.OpenCopyPublisher(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer courier.Close()
+	defer copyPublisher.Close()
 	drain := func() (m *broker.Stored) {
 		ctx, cancel := context.WithTimeout(t.Context(), callTakes)
 		defer cancel()
@@ -53,7 +53,7 @@ func TestA_returned_dead_letter_names_only_a_source_that_leads_there(t *testing.
 			}})
 			return err
 		})
-		courier.Return(drain(), "mark", func(err error) { outcome <- err })
+		copyPublisher.Return(drain(), "mark", func(err error) { outcome <- err })
 		if err := <-outcome; err != nil {
 			t.Fatal(err)
 		}

@@ -50,7 +50,7 @@ func TestAnImportedParkedMessageIsAGroupOfItsOwn(t *testing.T) {
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, withHTTPClient(denyingClient{}))
 	attach(t, b, broker.Subscription{Queue: queue})
-	parked, _ := b.(broker.Places).ParkedPlace(queue)
+	parked, _ := b.(broker.FailureQueueNamer).ParkedPlace(queue)
 	s.publishTo(t, parked, "customer-7", "a")
 	seen, err := triage.Find(t.Context(), b.(broker.Sifter), triage.Place{Queue: parked}, "#1")
 	if err != nil || seen.Message.Origin.Key != "customer-7" {

@@ -75,13 +75,13 @@ func TestRotation_of_a_token_keeps_the_connection(t *testing.T) {
 	b, err := app.Open(t.Context(), app.Config{URL: first})
 	must(t, err)
 	defer b.Close()
-	must(t, b.(broker.Door).Login(t.Context()))
+	must(t, b.(broker.LoginChecker).Login(t.Context()))
 	askAPI := s.managementOf(first)
 	replace(withToken(time.Hour))
 	testenv.Eventually(t, patience, "the first token to expire", unrenewed.IsClosed)
 	askAPI()
 	replace(first) // a new connection would now be refused
-	must(t, b.(broker.Door).Login(t.Context()))
+	must(t, b.(broker.LoginChecker).Login(t.Context()))
 }
 
 func TestRotation_of_a_PostgreSQL_user_with_other_clients_parameters(t *testing.T) {

@@ -31,13 +31,13 @@ func TestCloud_the_receipt_queue_can_have_a_fixed_name(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		ctx, stop := context.WithTimeout(s.ctx, patience)
 		defer stop()
-		collected, err := s.Box(ctx)
+		collected, err := s.ReceiptQueue(ctx)
 		must(s, err)
 		driver := staleDriver{membroker.New(), func(box string) { collected = box; stop() }}
 		server, err := failures.NewServer(s.Store, failures.ServerConfig{ReceiptQueue: "fixed", Brokers: []failures.Broker{{Name: "main", Driver: driver}}})
 		must(s, err)
 		must(s, server.Run(ctx))
-		stamped, err := s.Box(s.ctx)
+		stamped, err := s.ReceiptQueue(s.ctx)
 		must(s, err)
 		equal(s, "the names", []string{collected, stamped}, []string{"fixed", "fixed"})
 	})

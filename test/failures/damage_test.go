@@ -47,7 +47,7 @@ func TestServer_takes_nothing_into_a_file_that_was_damaged_before_its_start(t *t
 	server := shop.server()
 	stop := shop.background(server.Run)
 	testenv.Eventually(s, patience, "it complains, or takes them", func() bool {
-		return strings.Contains(fmt.Sprint(server.Trouble()), "the file is damaged") || s.status().Books.Arrived > 2
+		return strings.Contains(fmt.Sprint(server.Err()), "the file is damaged") || s.status().Books.Arrived > 2
 	})
 	stop()
 	equal(s, "arrived", s.status().Books.Arrived, 2)

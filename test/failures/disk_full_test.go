@@ -38,7 +38,7 @@ func TestServer_spends_no_deliveries_on_restarts_while_the_disk_is_full(t *testi
 	for range 2 {
 		server := s.server()
 		stop := s.background(server.Run)
-		testenv.Eventually(s, patience, "it complains", func() bool { return errors.Is(server.Trouble(), store.ErrFull) })
+		testenv.Eventually(s, patience, "it complains", func() bool { return errors.Is(server.Err(), store.ErrFull) })
 		stop()
 	}
 	equal(s, "drains", drains.n.Load(), 1)

@@ -241,7 +241,7 @@ func (s *testStore) discard(f failures.Filter) int64 {
 	id := s.start(failures.Request{Kind: failures.Discard, Filter: f})
 	server, err := failures.NewServer(s.Store, failures.ServerConfig{})
 	must(s, err)
-	must(s, server.Carry(s.ctx, id))
+	must(s, server.RunPlan(s.ctx, id))
 	return id
 }
 

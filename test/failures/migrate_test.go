@@ -274,11 +274,11 @@ func TestMigrate_turns_sentences_about_limits_into_rules(t *testing.T) {
 
 		p, err := s.Plans.Get(s.ctx, id)
 		must(s, err)
-		got := map[string]failures.Sighting{}
+		got := map[string]failures.Observation{}
 		for _, target := range p.Targets {
 			got[target.Queue] = target.Seen
 		}
-		equal(s, "the polls", got, map[string]failures.Sighting{
+		equal(s, "the polls", got, map[string]failures.Observation{
 			"orders": {Ready: 7, Rules: failures.QueueRules{
 				MaxLength: new(int64(4)), MaxBytes: new(int64(9)), TTL: new(14 * day), DeliveryLimit: new(int64(20)), Others: []string{"it is lazy"},
 			}},

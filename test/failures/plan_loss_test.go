@@ -20,14 +20,14 @@ func (s *brokerEnv) queuedBodies(queue string) (bodies []string) {
 	return bodies
 }
 
-// droppingDriver delivers no copy. It is its own courier.
+// droppingDriver delivers no copy. It is its own copy publisher.
 type droppingDriver struct {
 	failures.Driver
 	open    func(context.Context) error
 	sendErr error
 }
 
-func (d droppingDriver) OpenCourier(ctx context.Context) (broker.Courier, error) {
+func (d droppingDriver) OpenCopyPublisher(ctx context.Context) (broker.CopyPublisher, error) {
 	return d, d.open(ctx)
 }
 
@@ -84,7 +84,7 @@ func (s *brokerEnv) stopAtFirstCopy(r failures.Request, sendErr error, open func
 		stop()
 		return open(ctx)
 	}, sendErr}
-	err := s.server().Carry(ctx, s.start(r))
+	err := s.server().RunPlan(ctx, s.start(r))
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		s.Fatalf("the plan has tried no copy: %v", err)
 	}

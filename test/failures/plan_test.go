@@ -475,11 +475,11 @@ func TestPlan_stops_if_the_queue_is_gone(t *testing.T) {
 // forbiddenDriver refuses each copy, as RabbitMQ does if a permission is missing.
 type forbiddenDriver struct {
 	failures.Driver
-	broker.Courier
+	broker.CopyPublisher
 }
 
-func (f forbiddenDriver) OpenCourier(ctx context.Context) (_ broker.Courier, err error) {
-	f.Courier, err = f.Driver.OpenCourier(ctx)
+func (f forbiddenDriver) OpenCopyPublisher(ctx context.Context) (_ broker.CopyPublisher, err error) {
+	f.CopyPublisher, err = f.Driver.OpenCopyPublisher(ctx)
 	return f, err
 }
 
@@ -499,12 +499,12 @@ func TestPlan_stops_and_keeps_its_messages_if_a_permission_is_missing(t *testing
 // partlyForbiddenDriver lacks the permission for the message with one body.
 type partlyForbiddenDriver struct {
 	failures.Driver
-	broker.Courier
+	broker.CopyPublisher
 	body string
 }
 
-func (f partlyForbiddenDriver) OpenCourier(ctx context.Context) (_ broker.Courier, err error) {
-	f.Courier, err = f.Driver.OpenCourier(ctx)
+func (f partlyForbiddenDriver) OpenCopyPublisher(ctx context.Context) (_ broker.CopyPublisher, err error) {
+	f.CopyPublisher, err = f.Driver.OpenCopyPublisher(ctx)
 	return f, err
 }
 
@@ -513,7 +513,7 @@ func (f partlyForbiddenDriver) Send(m *broker.Stored, a broker.Action, done func
 		forbiddenDriver{}.Send(m, a, done)
 		return
 	}
-	f.Courier.Send(m, a, done)
+	f.CopyPublisher.Send(m, a, done)
 }
 
 func TestTrial_ignores_outcomes_of_copies_from_before_its_start(t *testing.T) {
@@ -542,13 +542,13 @@ func TestTrial_ignores_outcomes_of_copies_from_before_its_start(t *testing.T) {
 // blockedDriver keeps each copy unconfirmed until its publisher closes, as RabbitMQ's driver does during an alarm.
 type blockedDriver struct {
 	failures.Driver
-	broker.Courier
+	broker.CopyPublisher
 	held  *atomic.Bool
 	ended <-chan struct{}
 }
 
-func (b blockedDriver) OpenCourier(ctx context.Context) (_ broker.Courier, err error) {
-	b.Courier, err = b.Driver.OpenCourier(ctx)
+func (b blockedDriver) OpenCopyPublisher(ctx context.Context) (_ broker.CopyPublisher, err error) {
+	b.CopyPublisher, err = b.Driver.OpenCopyPublisher(ctx)
 	b.ended = ctx.Done()
 	return b, err
 }
@@ -764,17 +764,17 @@ func TestPlan_does_not_put_all_its_messages_in_doubt(t *testing.T) {
 // sendHookDriver calls sent after each copy.
 type sendHookDriver struct {
 	failures.Driver
-	broker.Courier
+	broker.CopyPublisher
 	sent func()
 }
 
-func (w sendHookDriver) OpenCourier(ctx context.Context) (_ broker.Courier, err error) {
-	w.Courier, err = w.Driver.OpenCourier(ctx)
+func (w sendHookDriver) OpenCopyPublisher(ctx context.Context) (_ broker.CopyPublisher, err error) {
+	w.CopyPublisher, err = w.Driver.OpenCopyPublisher(ctx)
 	return w, err
 }
 
 func (w sendHookDriver) Send(m *broker.Stored, a broker.Action, done func(error)) {
-	w.Courier.Send(m, a, done)
+	w.CopyPublisher.Send(m, a, done)
 	w.sent()
 }
 
@@ -847,10 +847,10 @@ func TestServer_loses_nothing_and_complains_while_the_database_is_gone(t *testin
 	proxy.CutFor(patience)
 	s.park(700)
 	testenv.Eventually(s, patience, "it complains", func() bool {
-		return strings.Contains(fmt.Sprint(server.Trouble()), "taking messages out of orders.parked")
+		return strings.Contains(fmt.Sprint(server.Err()), "taking messages out of orders.parked")
 	})
 	proxy.CutFor(0)
-	testenv.Eventually(s, patience, "it recovers", func() bool { return s.count(noFilter) >= 710 && server.Trouble() == nil })
+	testenv.Eventually(s, patience, "it recovers", func() bool { return s.count(noFilter) >= 710 && server.Err() == nil })
 	equal(s, "arrived", s.status().Books.Arrived, 710)
 }
 

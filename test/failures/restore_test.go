@@ -33,6 +33,6 @@ func TestServer_that_starts_after_an_outage_believes_one_that_has_outlived_it(t 
 	other := newBrokerEnv(&testStore{TB: t, ctx: s.ctx, Store: failures.New(s.db)})
 	server := other.server()
 	other.background(server.Run)
-	testenv.Eventually(s, patience, "the other runs", func() bool { return server.Trouble() == nil })
+	testenv.Eventually(s, patience, "the other runs", func() bool { return server.Err() == nil })
 	equal(s, "restored at", s.status().RestoredAt, time.Time{})
 }

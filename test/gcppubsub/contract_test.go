@@ -294,14 +294,14 @@ func TestContract_no_copy_goes_where_a_filter_may_drop_it(t *testing.T) {
 func TestContract_an_edited_copy_must_pass_the_filter(t *testing.T) {
 	t.Parallel()
 	_, b := newOrders(t, counting, func(sub *pubsubpb.Subscription) { sub.Filter = `attributes.region = "eu"` })
-	courier, err := b.OpenCourier(ctx(t))
+	copyPublisher, err := b.OpenCopyPublisher(ctx(t))
 	must(t, err)
 	target := broker.Target{Queue: "orders"}
 	for region, want := range map[string]error{"eu": nil, "us": broker.ErrRefused} {
 		m := &broker.Message{Body: []byte("{}"), Origin: broker.Origin{Queue: "orders"}, Headers: map[string]any{"region": region}}
 		sent := make(chan error, 1)
 		action := broker.Action{Verb: broker.VerbCopy, Target: target, Stamp: map[string]any{broker.HeaderEdited: "region"}}
-		courier.Send(&broker.Stored{Message: m}, action, func(err error) { sent <- err })
+		copyPublisher.Send(&broker.Stored{Message: m}, action, func(err error) { sent <- err })
 		if err := <-sent; !errors.Is(err, want) {
 			t.Errorf("a plan's copy for %s gives %v", region, err)
 		}
@@ -310,7 +310,7 @@ func TestContract_an_edited_copy_must_pass_the_filter(t *testing.T) {
 			t.Errorf("a command's copy for %s gives %v", region, err)
 		}
 	}
-	courier.Close()
+	copyPublisher.Close()
 }
 
 func TestContract_outbox_rows_keep_their_ordering_key_and_id(t *testing.T) {

@@ -33,11 +33,11 @@ func TestA_returned_dead_letter_is_counted_and_gains_no_trust(t *testing.T) {
 	})
 	at := s.openSessionWith(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	b, outcome := at.b.(*driver.Broker), make(chan error, 1)
-	courier, err := b.OpenCourier(t.Context())
+	copyPublisher, err := b.OpenCopyPublisher(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer courier.Close()
+	defer copyPublisher.Close()
 	drain := func() (m *broker.Stored) {
 		until, cancel := context.WithCancel(ctx(t))
 		defer cancel()
@@ -57,7 +57,7 @@ func TestA_returned_dead_letter_is_counted_and_gains_no_trust(t *testing.T) {
 		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 			"CloudPubSubDeadLetterSourceSubscription": "orders", "Timestamp": "yesterday", name: forged,
 		}})
-		courier.Return(drain(), "mark", func(err error) { outcome <- err })
+		copyPublisher.Return(drain(), "mark", func(err error) { outcome <- err })
 		returned := <-outcome
 		if d, err := b.Depth(ctx(t), "orders-dead"); d.Messages != 1 {
 			t.Fatalf("%s: %+v, %v", name, d, errors.Join(returned, err))
@@ -66,7 +66,7 @@ func TestA_returned_dead_letter_is_counted_and_gains_no_trust(t *testing.T) {
 		if m.Message.Origin.Queue != "orders" || m.Message.Headers["Timestamp"] != "yesterday" {
 			t.Errorf("%s: it is from %+v, with %v", name, m.Message.Origin, m.Message.Headers)
 		}
-		courier.Send(m, broker.Action{Verb: broker.VerbCopy, Fresh: true, Target: broker.Target{Exchange: "orders"}}, func(err error) { outcome <- err })
+		copyPublisher.Send(m, broker.Action{Verb: broker.VerbCopy, Fresh: true, Target: broker.Target{Exchange: "orders"}}, func(err error) { outcome <- err })
 		if err := <-outcome; err != nil {
 			t.Errorf("to the topic: %v", err)
 		}

@@ -62,7 +62,7 @@ func failPublications(injector *losstest.Injector) grpc.UnaryClientInterceptor {
 }
 
 // Pub/Sub confirms a publication that no subscription gets.
-func TestNoLoss_when_the_subscription_of_a_courier_is_deleted(t *testing.T) {
+func TestNoLoss_when_the_subscription_of_a_copy_publisher_is_deleted(t *testing.T) {
 	t.Parallel()
 	for name, target := range map[string]broker.Target{"queue": {Queue: "orders"}, "topic": {Exchange: "orders"}} {
 		t.Run(name, func(t *testing.T) {
@@ -75,13 +75,13 @@ func TestNoLoss_when_the_subscription_of_a_courier_is_deleted(t *testing.T) {
 				}
 				return call(ctx, method, request, reply, conn, opts...)
 			}
-			courier, err := s.openDriver(t, func(c *driver.Config) {
+			copyPublisher, err := s.openDriver(t, func(c *driver.Config) {
 				c.Options = []option.ClientOption{option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(deleteFirst))}
-			}).OpenCourier(ctx(t))
+			}).OpenCopyPublisher(ctx(t))
 			must(t, err)
-			defer courier.Close()
+			defer copyPublisher.Close()
 			sent := make(chan error, 1)
-			courier.Send(&broker.Stored{Message: &broker.Message{Body: []byte("a")}}, broker.Action{Verb: broker.VerbCopy, Target: target}, func(err error) { sent <- err })
+			copyPublisher.Send(&broker.Stored{Message: &broker.Message{Body: []byte("a")}}, broker.Action{Verb: broker.VerbCopy, Target: target}, func(err error) { sent <- err })
 			if err := <-sent; !errors.Is(err, broker.ErrUnrouted) {
 				t.Errorf("the outcome is %v", err)
 			}

@@ -22,7 +22,7 @@ type operatorBroker interface {
 	broker.Broker
 	broker.Sifter
 	broker.Publisher
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 func TestReplay(t *testing.T) {

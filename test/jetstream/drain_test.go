@@ -84,9 +84,9 @@ func TestDrain_of_a_source_keeps_its_headers_and_distrusts_producers(t *testing.
 		"Timestamp": {"yesterday"}, "Type": {"a", "b"}, broker.HeaderVersion: {"1"}, broker.HeaderID: {"x"}, broker.HeaderQueue: {"PAY/out"},
 	}})
 	p.must(err)
-	courier, err := b.OpenCourier(p.ctx())
+	copyPublisher, err := b.OpenCopyPublisher(p.ctx())
 	p.must(err)
-	defer courier.Close()
+	defer copyPublisher.Close()
 	for range 2 {
 		m, err := p.drainOne(b, queue, func() {})
 		wantErr(t, err, context.Canceled)
@@ -94,7 +94,7 @@ func TestDrain_of_a_source_keeps_its_headers_and_distrusts_producers(t *testing.
 			t.Errorf("its origin is %+v", m.Message.Origin)
 		}
 		outcome := make(chan error, 1)
-		courier.Return(m, "mark", func(err error) { outcome <- err })
+		copyPublisher.Return(m, "mark", func(err error) { outcome <- err })
 		p.must(<-outcome)
 	}
 	p.wantStored("ORDERS", 0)
@@ -119,10 +119,10 @@ func TestDrain_of_a_source_gives_back_an_invalid_capture(t *testing.T) {
 	p.must(err)
 	m, err := p.drainOne(b, queue, func() {})
 	wantErr(t, err, context.Canceled)
-	courier, err := b.OpenCourier(p.ctx())
+	copyPublisher, err := b.OpenCopyPublisher(p.ctx())
 	p.must(err)
-	defer courier.Close()
-	courier.Return(m, "mark", func(error) {})
+	defer copyPublisher.Close()
+	copyPublisher.Return(m, "mark", func(error) {})
 	m, err = p.drainOne(b, queue, func() {})
 	if wantErr(t, err, context.Canceled); m.CaptureErr == nil {
 		t.Errorf("its headers are %v", m.Message.Headers)

@@ -28,12 +28,12 @@ func TestWatch(t *testing.T) {
 	defer stop()
 	want := broker.News{Copy: "parked#1", Fate: "parked", Reason: broker.ReasonVerdict, Error: "no such customer"}
 	mute := p.consuming(p.open(asUser(s, "mute")), queue, 1)
-	mute.(broker.Teller).Tell("r1", want)
+	mute.(broker.OutcomeReporter).ReportOutcome("r1", want)
 	p.publish("a")
 	p.receives(mute, "a")
-	consumer := p.consuming(p.open(asUser(s, "consumer")), queue, 1).(broker.Teller)
-	consumer.Tell("r2", want)
-	consumer.Tell("r1", want)
+	consumer := p.consuming(p.open(asUser(s, "consumer")), queue, 1).(broker.OutcomeReporter)
+	consumer.ReportOutcome("r2", want)
+	consumer.ReportOutcome("r1", want)
 	if got := <-news; got != want || len(news) > 0 {
 		t.Errorf("heard %+v", got)
 	}
@@ -68,8 +68,8 @@ func TestRefusedNewsDoesNotFloodTheServersLog(t *testing.T) {
 	s.SetLogger(logged, false, false)
 	testenv.Eventually(t, patience, "news costs no line", func() bool {
 		before := logged.n.Load()
-		mute.(broker.Teller).Tell(fmt.Sprint("r", before), broker.News{})
-		mute.(broker.Receipter).Receipt(fmt.Sprint("b", before), broker.News{})
+		mute.(broker.OutcomeReporter).ReportOutcome(fmt.Sprint("r", before), broker.News{})
+		mute.(broker.ReceiptSender).SendReceipt(fmt.Sprint("b", before), broker.News{})
 		p.must(mute.Probe(p.ctx())) // the server answers in order
 		return before > 0 && logged.n.Load() == before
 	})

@@ -28,12 +28,12 @@ func interruptPublisher(f *fixture) {
 	})
 }
 
-func interruptCourier(f *fixture) {
+func interruptCopyPublisher(f *fixture) {
 	drained := f.drainLarge()
 	f.interrupt(func(b driver, done func(error)) func() {
-		courier := f.courier(b)
-		courier.Send(drained, f.copyToQueue(), done)
-		return courier.Close
+		copyPublisher := f.copyPublisher(b)
+		copyPublisher.Send(drained, f.copyToQueue(), done)
+		return copyPublisher.Close
 	})
 }
 

@@ -82,7 +82,7 @@ func Run(t *testing.T, env Env) {
 	for _, fault := range env.Faults {
 		runGroup(t, string(fault), &env, fault, faultCases(&env, fault, hasOutlets))
 	}
-	interrupted := map[string]func(*fixture){"a_publisher_reports_it": interruptPublisher, "a_courier_reports_it": interruptCourier}
+	interrupted := map[string]func(*fixture){"a_publisher_reports_it": interruptPublisher, "a_copy_publisher_reports_it": interruptCopyPublisher}
 	if hasOutlets {
 		interrupted["an_outlet_reports_it"] = interruptOutlet
 	}
@@ -113,7 +113,7 @@ func faultCases(env *Env, fault Fault, hasOutlets bool) map[string]func(*fixture
 		"a_resume_keeps_the_held_message":   resumeHeld,
 		"a_publisher_reports_it":            publishOne,
 		"a_publisher_of_many_reports_it":    publishMany,
-		"a_courier_reports_it":              sendByCourier,
+		"a_copy_publisher_reports_it":       sendByCopyPublisher,
 	}
 	if env.Capabilities.Replies && fault != Unrouted { // a request whose caller has gone is done
 		cases["a_reply_keeps_the_request"] = settleRequest

@@ -79,19 +79,19 @@ func (f *fixture) drainLarge() (drained *broker.Stored) {
 	return drained
 }
 
-func sendByCourier(f *fixture) {
+func sendByCopyPublisher(f *fixture) {
 	drained := f.drainLarge()
 	for _, target := range f.targets() {
 		a := broker.Action{Verb: broker.VerbCopy, Fresh: true, Target: target}
-		f.wantFailure("Send", f.await(func(done func(error)) { f.courier(f.faulty()).Send(drained, a, done) }))
+		f.wantFailure("Send", f.await(func(done func(error)) { f.copyPublisher(f.faulty()).Send(drained, a, done) }))
 	}
-	f.wantFailure("Return", f.await(func(done func(error)) { f.courier(f.faulty()).Return(drained, "mark", done) }))
+	f.wantFailure("Return", f.await(func(done func(error)) { f.copyPublisher(f.faulty()).Return(drained, "mark", done) }))
 }
 
-func (f *fixture) courier(b driver) broker.Courier {
+func (f *fixture) copyPublisher(b driver) broker.CopyPublisher {
 	f.Helper()
-	courier, err := b.OpenCourier(f.ctx())
+	copyPublisher, err := b.OpenCopyPublisher(f.ctx())
 	f.must(err)
-	f.Cleanup(courier.Close)
-	return courier
+	f.Cleanup(copyPublisher.Close)
+	return copyPublisher
 }

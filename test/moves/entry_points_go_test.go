@@ -75,7 +75,7 @@ func (s *site) planInGo() string {
 	})
 	s.must(err)
 	s.must(store.Plans.Start(ctx, p.ID, by))
-	s.must(server.Carry(ctx, p.ID))
+	s.must(server.RunPlan(ctx, p.ID))
 	p, err = store.Plans.Get(ctx, p.ID)
 	s.must(err)
 	if !p.Stage.Final() {

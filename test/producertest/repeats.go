@@ -42,7 +42,7 @@ func PublishInRetries(t *testing.T, b broker.Broker, queue string, to holdfast.P
 	go func() { ended <- c.Run(t.Context()) }()
 	t.Cleanup(func() { must(<-ended) })
 	testenv.Eventually(t, patience, "it is parked", func() bool { return c.Health().Books.Parked == 1 })
-	parked, _ := b.(broker.Places).ParkedPlace(queue)
+	parked, _ := b.(broker.FailureQueueNamer).ParkedPlace(queue)
 	_, _, err = triage.Replay(t.Context(), b.(broker.Sifter), triage.Place{Queue: parked}, triage.ReplayOptions{Queue: queue})
 	must(err)
 	testenv.Eventually(t, patience, "its replay is done", func() bool { return c.Health().Books.Done == 1 })

@@ -68,28 +68,28 @@ func (p *fixture) ingest(b *rabbitmq.Broker, queue string, n int, during ...func
 	return list
 }
 
-func (p *fixture) courier(b *rabbitmq.Broker) broker.Courier {
+func (p *fixture) copyPublisher(b *rabbitmq.Broker) broker.CopyPublisher {
 	p.Helper()
-	c, err := b.OpenCourier(p.Context())
+	c, err := b.OpenCopyPublisher(p.Context())
 	wantErr(p, err, nil)
 	p.Cleanup(c.Close)
 	return c
 }
 
-func sendCopy(c broker.Courier, m *broker.Stored, to broker.Target, stamp map[string]any) <-chan error {
+func sendCopy(c broker.CopyPublisher, m *broker.Stored, to broker.Target, stamp map[string]any) <-chan error {
 	outcome := make(chan error, 1)
 	c.Send(m, broker.Action{Verb: broker.VerbCopy, Fresh: true, Target: to, Stamp: stamp}, func(err error) { outcome <- err })
 	return outcome
 }
 
-func (p *fixture) putBack(c broker.Courier, m *broker.Stored) {
+func (p *fixture) putBack(c broker.CopyPublisher, m *broker.Stored) {
 	p.Helper()
 	outcome := make(chan error, 1)
 	c.Return(m, "mark", func(err error) { outcome <- err })
 	wantErr(p, <-outcome, nil)
 }
 
-func TestDrainAndCourierKeepTheOrder(t *testing.T) {
+func TestDrainAndCopyPublisherKeepTheOrder(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		const n = 504
 		b := p.open()
@@ -101,7 +101,7 @@ func TestDrainAndCourierKeepTheOrder(t *testing.T) {
 					testenv.Eventually(p, waitTimeout, "the next batch is prefetched", func() bool { return p.depth(queue) <= max(n-taken-batch.Messages, 0) })
 				}
 			})
-			c := p.courier(b)
+			c := p.copyPublisher(b)
 			var last <-chan error
 			for i, m := range list {
 				if m.Redelivered {
@@ -243,9 +243,9 @@ func TestDrainWithTheGrantsOfAService(t *testing.T) {
 		if marked, err := b.Drained(p.Context(), queue); !marked || err != nil {
 			p.Errorf("marked %v, %v", marked, err)
 		}
-		c := p.courier(b)
+		c := p.copyPublisher(b)
 		for _, to := range []broker.Target{{Queue: "others"}, {Exchange: "amq.topic"}, {Exchange: "billing.gone"}} {
-			if err := <-sendCopy(c, m, to, nil); !broker.OfOne(err) {
+			if err := <-sendCopy(c, m, to, nil); !broker.ConcernsOneMessage(err) {
 				p.Errorf("to %+v: %v", to, err)
 			}
 		}
@@ -256,7 +256,7 @@ func TestDrainWithTheGrantsOfAService(t *testing.T) {
 	})
 }
 
-func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
+func TestCopyPublisherReturnsADeadLetterAsItWas(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		p.declareWith("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		p.declareWith("dead", quorum)
@@ -271,7 +271,7 @@ func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
 			"x-holdfast-arrival": amqp.Table{"exchange": "holdfast"},
 		}})
 		b := p.open()
-		c, first := p.courier(b), p.ingest(b, "dead", 3)
+		c, first := p.copyPublisher(b), p.ingest(b, "dead", 3)
 		slices.SortStableFunc(first, func(a, b *broker.Stored) int { return len(b.DeadLettered) - len(a.DeadLettered) }) // its priority may have moved it
 		for _, was := range first {
 			p.putBack(c, was)
@@ -292,12 +292,12 @@ func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
 }
 
 // Watermill requeues a message for ever if one header is not a string.
-func TestCourierReturnsAMessageThatWatermillCanRead(t *testing.T) {
+func TestCopyPublisherReturnsAMessageThatWatermillCanRead(t *testing.T) {
 	eachFixture(t, func(p *fixture) {
 		p.declare("poison")
 		p.bind("errors", "topic", "#", "poison")
 		b := p.open()
-		c := p.courier(b)
+		c := p.copyPublisher(b)
 		for _, exchange := range []string{"", "errors"} {
 			p.publish(exchange, "poison", amqp.Publishing{Headers: amqp.Table{"_watermill_message_uuid": "u"}})
 			p.putBack(c, p.ingest(b, "poison", 1)[0])
@@ -325,7 +325,7 @@ func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 		closeSession(p, p.session(b, broker.Subscription{Queue: "orders"}))
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		wantErr(p, p.plain.ExchangeDelete("holdfast", false, false), nil)
-		s.(broker.Receipter).Receipt("box", broker.News{Copy: "r", Fate: "done"})
+		s.(broker.ReceiptSender).SendReceipt("box", broker.News{Copy: "r", Fate: "done"})
 		p.consume(s, 1)
 		d := p.receive(s)
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateRelease, Capture: capture(d)})
@@ -333,25 +333,25 @@ func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 	})
 }
 
-func TestAnAlarmEndsACourierAndNoDrain(t *testing.T) {
+func TestAnAlarmEndsACopyPublisherAndNoDrain(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		p.declareWith("dead", quorum)
 		p.fill("dead", 10)
 		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = time.Second })
 		defer p.raiseMemoryAlarm()()
-		m, c := p.ingest(b, "dead", 10)[0], p.courier(b)
+		m, c := p.ingest(b, "dead", 10)[0], p.copyPublisher(b)
 		var err error
 		testenv.Eventually(p, waitTimeout, "the alarm holds a copy back", func() bool {
 			err = <-sendCopy(c, m, broker.Target{Queue: "dead"}, nil)
 			return err != nil
 		})
-		if broker.OfOne(err) {
-			t.Errorf("the courier goes on after %v", err)
+		if broker.ConcernsOneMessage(err) {
+			t.Errorf("the copy publisher goes on after %v", err)
 		}
 		// A plan stops after ten unknown outcomes, so it could not wait for the end of a long alarm.
 		testenv.Eventually(p, waitTimeout, "a repeat that was never sent is not in doubt", func() bool {
-			err = <-sendCopy(p.courier(b), m, broker.Target{Queue: "dead"}, map[string]any{broker.HeaderRepeat: "1"})
+			err = <-sendCopy(p.copyPublisher(b), m, broker.Target{Queue: "dead"}, map[string]any{broker.HeaderRepeat: "1"})
 			return errors.Is(err, broker.ErrClosed) && !errors.Is(err, broker.ErrUnknown)
 		})
 	})

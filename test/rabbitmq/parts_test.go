@@ -171,7 +171,7 @@ func TestSiftJoinsParts(t *testing.T) {
 			if got := bodiesOf(list); !slices.Equal(got, []string{"one", "de", "abc", "two", "odd", "stray"}) || outcome.Total != 6 || outcome.Gone != 0 {
 				p.Fatalf("%q, %+v", got, outcome)
 			}
-			if list, outcome := p.list(b, triage.ListOptions{Look: 1}); !slices.Equal(bodiesOf(list), []string{"abc"}) || outcome.Total != 1 {
+			if list, outcome := p.list(b, triage.ListOptions{ScanLimit: 1}); !slices.Equal(bodiesOf(list), []string{"abc"}) || outcome.Total != 1 {
 				p.Fatalf("a look at the first: %q, %+v", bodiesOf(list), outcome)
 			}
 		}
@@ -200,7 +200,7 @@ func TestNoHandlerGetsAPart(t *testing.T) {
 		}})
 		p.wantDepth("orders.parked", 2)
 		run.stop()
-		c := p.courier(b)
+		c := p.copyPublisher(b)
 		for _, m := range p.ingest(b, "orders.parked", 2) {
 			wantErr(p, <-sendCopy(c, m, broker.Target{Queue: "orders"}, nil), broker.ErrRefused, "only part")
 			p.putBack(c, m)

@@ -895,14 +895,14 @@ func TestAnImpossibleNameCostsNoConnection(t *testing.T) {
 func TestACopyToAMissingQueueWithALongNameFailsAlone(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, _ string) {
-		courier, err := p.open().OpenCourier(p.Context())
+		copyPublisher, err := p.open().OpenCopyPublisher(p.Context())
 		if err != nil {
 			p.Fatal(err)
 		}
-		defer courier.Close()
+		defer copyPublisher.Close()
 		outcome := make(chan error, 1)
 		a := broker.Action{Verb: broker.VerbCopy, Fresh: true, Target: broker.Target{Queue: strings.Repeat("é", 120)}}
-		courier.Send(&broker.Stored{Message: &broker.Message{}}, a, func(err error) { outcome <- err })
+		copyPublisher.Send(&broker.Stored{Message: &broker.Message{}}, a, func(err error) { outcome <- err })
 		if err := <-outcome; !errors.Is(err, broker.ErrMissing) {
 			p.Error(err)
 		}

@@ -33,7 +33,7 @@ type driver interface {
 	broker.Broker
 	broker.Declarer
 	broker.Publisher
-	broker.Places
+	broker.FailureQueueNamer
 	broker.Sifter
 }
 

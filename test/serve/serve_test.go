@@ -62,7 +62,7 @@ func TestIntoTheStoreAndBack(t *testing.T) {
 
 	plan, err := s.store.Plans.New(t.Context(), failures.Request{Kind: failures.Replay, Limit: 1}, anna)
 	must(t, err)
-	var seen failures.Sighting
+	var seen failures.Observation
 	testenv.Eventually(t, patience, "serve looks at the target", func() bool {
 		seen = s.plan(plan.ID).Targets[0].Seen
 		return !seen.At.IsZero()

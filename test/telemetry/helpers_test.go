@@ -31,7 +31,7 @@ type operatorBroker interface {
 	broker.Broker
 	broker.Sifter
 	broker.Publisher
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // eachBroker runs f on a broker in memory and on each RabbitMQ, with an empty queue.

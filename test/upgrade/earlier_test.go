@@ -284,7 +284,7 @@ func TestReleasedFieldsNeverChange(t *testing.T) {
 			return
 		}
 		text := read(t, from, "receipt.json")
-		news, ok := broker.ReadNews([]byte(text))
+		news, ok := broker.ReadReceipt([]byte(text))
 		if again := encode(t, news); !ok || news.Fate != broker.FatePark.String() || !reflect.DeepEqual(decode[any](t, again), decode[any](t, text)) {
 			t.Errorf("the receipt %s has become %s", text, again)
 		}

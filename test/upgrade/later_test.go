@@ -75,7 +75,7 @@ func TestLaterFieldsAreIgnored(t *testing.T) {
 	if c, err := captureIn(fields); err != nil || *c != capture {
 		t.Errorf("the capture is %+v: %v", c, err)
 	}
-	if news, ok := broker.ReadNews([]byte(`{"later":[1],` + encode(t, receipt)[1:])); !ok || news != receipt {
+	if news, ok := broker.ReadReceipt([]byte(`{"later":[1],` + encode(t, receipt)[1:])); !ok || news != receipt {
 		t.Errorf("the receipt is %+v", news)
 	}
 }

@@ -232,7 +232,7 @@ func declarations() (all []any) {
 		ns.DeclaresFor(topology.Source{Queue: strings.Repeat("long", 60), Rungs: rungs}),
 		ns.DeclaresFor(topology.Source{Queue: "refunds", Rungs: rungs, Hold: true, KeepKey: true}),
 		ns.DeclaresFor(topology.Source{Queue: strings.Repeat("wide", 60), Rungs: rungs, QuorumRungs: true, KeepKey: true}),
-		ns.DeclaresBox("box"),
+		ns.DeclaresReceiptQueue("box"),
 		{Exchanges: []topology.Exchange{topology.DrainMark("orders.parked")}},
 	} {
 		all = appendNew(appendNew(appendNew(all, t.Exchanges), t.Queues), t.Bindings)

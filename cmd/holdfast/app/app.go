@@ -47,7 +47,7 @@ type Broker interface {
 	broker.Broker
 	broker.Sifter // scans a queue, and keeps, copies or removes each message
 	broker.Publisher
-	broker.Places // names the parked queue and the hold queue of a work queue
+	broker.FailureQueueNamer // names the parked queue and the hold queue of a work queue
 }
 
 // brokerOpener opens the broker of a URL.

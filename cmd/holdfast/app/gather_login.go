@@ -71,7 +71,7 @@ func (c GatherConfig) login(ctx context.Context) (cluster string, err error) {
 		return "", err
 	}
 	defer func() { _ = b.Close() }()
-	authenticator, ok := b.(broker.Door) // a driver that can try its login
+	authenticator, ok := b.(broker.LoginChecker) // a driver that can try its login
 	if !ok {
 		return "", errors.New("this driver cannot try a login")
 	}

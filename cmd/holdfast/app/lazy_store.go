@@ -61,14 +61,14 @@ func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 
 // Failures returns the metrics of the failure store: their number by state, queue and owner, and how long messages wait
 // in each queue that serve watches.
-func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
+func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreSnapshot, error) {
 	s, err := l.get(ctx)
 	if err != nil {
-		return telemetry.StoreLook{}, err
+		return telemetry.StoreSnapshot{}, err
 	}
 	status, err := failures.New(s).Status(ctx)
 	if err != nil {
-		return telemetry.StoreLook{}, err
+		return telemetry.StoreSnapshot{}, err
 	}
 	metrics := storeMetrics(&status)
 	owners, err := failures.New(s).Groups.Owners(ctx)
@@ -76,13 +76,13 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 		return metrics, err
 	}
 	for key, waiting := range owners {
-		metrics.Owners = append(metrics.Owners, telemetry.OwnerLook{Broker: key.Broker, Queue: key.Queue, Owner: key.Owner, Waiting: waiting})
+		metrics.Owners = append(metrics.Owners, telemetry.OwnerSnapshot{Broker: key.Broker, Queue: key.Queue, Owner: key.Owner, Waiting: waiting})
 	}
 	// With an empty survey of the brokers, the overview rests on what the store has recorded.
 	overview, err := failures.New(s).SourceQueues().Overview(ctx, incident.Survey{})
 	for _, q := range overview.Queues {
 		if q.Watched {
-			metrics.Waits = append(metrics.Waits, telemetry.WaitLook{Broker: q.Broker, Queue: q.Queue, Wait: q.Wait(), MaxWait: q.MaxWait()})
+			metrics.Waits = append(metrics.Waits, telemetry.WaitSnapshot{Broker: q.Broker, Queue: q.Queue, Wait: q.Wait(), MaxWait: q.MaxWait()})
 		}
 	}
 	return metrics, err
@@ -90,8 +90,8 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 
 // storeMetrics converts the store's status. Books are its counters, and Unread counts the messages that are stored, but
 // not yet grouped.
-func storeMetrics(status *failures.Status) telemetry.StoreLook {
-	metrics := telemetry.StoreLook{States: map[string]int64{}, Unread: status.Books.Unread, Expiring: status.Expiring}
+func storeMetrics(status *failures.Status) telemetry.StoreSnapshot {
+	metrics := telemetry.StoreSnapshot{States: map[string]int64{}, Unread: status.Books.Unread, Expiring: status.Expiring}
 	for _, state := range failures.States() {
 		metrics.States[string(state)] = status.Books.States[state]
 	}
@@ -104,7 +104,7 @@ func storeMetrics(status *failures.Status) telemetry.StoreLook {
 	index := map[[2]string]int{} // into metrics.Queues, by broker and queue
 	for i, p := range status.Places {
 		index[[2]string{p.Broker, p.Queue}] = i
-		metrics.Queues = append(metrics.Queues, telemetry.StoredLook{Broker: p.Broker, Queue: p.Queue})
+		metrics.Queues = append(metrics.Queues, telemetry.StoredSnapshot{Broker: p.Broker, Queue: p.Queue})
 	}
 	for _, b := range status.Backlogs {
 		// Each backlog lies in a place, and status.Places lists them all.

@@ -94,7 +94,7 @@ const noFailureQueue = "no parked or dead-letter queue of it was found"
 func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, name string) (listing queues.Listing, err error) {
 	place := topology.Namespace(s.served.Config.Namespace).Place(name)
 	// These are Holdfast's own delay, hold, receipt and lock queues.
-	if slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceBox, topology.PlaceOrder}, place) {
+	if slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceReceipts, topology.PlaceOrder}, place) {
 		return listing, fmt.Errorf("%w: its messages are still on their way: name the queue that the service consumes", broker.ErrConfig)
 	}
 	if containsQueue(s.served.Unchecked, name) { // serve's file says that all its messages have failed

@@ -17,9 +17,9 @@ import (
 const maxResultAge = 5 * time.Minute
 
 // Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
-func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
+func (m *BrokerMonitor) Metrics() telemetry.BrokerSnapshot {
 	last := m.lastResult()
-	metrics := telemetry.BrokerLook{ExaminedAt: last.queuesReadableAt} // the last complete poll
+	metrics := telemetry.BrokerSnapshot{ExaminedAt: last.queuesReadableAt} // the last complete poll
 	if last.facts == nil {
 		return metrics
 	}
@@ -43,8 +43,8 @@ func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
 	return metrics
 }
 
-func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
-	metrics := make([]telemetry.QueueLook, 0, len(f.RabbitMQ.Queues))
+func queueMetrics(f *doctor.Facts) []telemetry.QueueSnapshot {
+	metrics := make([]telemetry.QueueSnapshot, 0, len(f.RabbitMQ.Queues))
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
 		if !isOrdinaryQueue(q) {
@@ -55,7 +55,7 @@ func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 			consumers = -1 // unknown
 		}
 		// DeadLetter counts the dead letters that q keeps until their target confirms them.
-		metrics = append(metrics, telemetry.QueueLook{
+		metrics = append(metrics, telemetry.QueueSnapshot{
 			VHost: q.VHost, Queue: q.Name, Role: string(f.RoleOf(q)),
 			Messages: q.Messages, Ready: q.Ready, Unacked: q.Unacked, Consumers: consumers, DeadLetter: q.DeadLetter,
 			Finished: q.Totals.Finished(),
@@ -69,15 +69,15 @@ func isOrdinaryQueue(q *management.Queue) bool {
 	return !q.Exclusive && !strings.HasPrefix(q.Name, "amq.") && q.Type != "stream"
 }
 
-func nodeMetrics(f *doctor.Facts) []telemetry.NodeLook {
+func nodeMetrics(f *doctor.Facts) []telemetry.NodeSnapshot {
 	if f.RabbitMQ.Overview.StatsOff {
 		return nil // alarms are unknown
 	}
-	var metrics []telemetry.NodeLook
+	var metrics []telemetry.NodeSnapshot
 	for _, n := range f.RabbitMQ.Nodes {
 		outOfFiles := n.FilesTotal > 0 && n.FilesUsed >= n.FilesTotal
 		outOfSockets := n.SocketsTotal > 0 && n.SocketsUsed >= n.SocketsTotal
-		metrics = append(metrics, telemetry.NodeLook{Node: n.Name, Memory: n.MemoryAlarm, Disk: n.DiskAlarm, Files: outOfFiles || outOfSockets})
+		metrics = append(metrics, telemetry.NodeSnapshot{Node: n.Name, Memory: n.MemoryAlarm, Disk: n.DiskAlarm, Files: outOfFiles || outOfSockets})
 	}
 	return metrics
 }
@@ -95,20 +95,20 @@ func blockedConnections(f *doctor.Facts) (n int) {
 
 // surveyMetrics describes the work queues of a broker that is not RabbitMQ. Each gets up to three entries under its
 // name, with different roles: its backlog, its parked messages, and those that wait for a retry or in a hold.
-func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueLook {
-	var metrics []telemetry.QueueLook
+func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueSnapshot {
+	var metrics []telemetry.QueueSnapshot
 	for _, s := range b.Survey.Sources {
 		if s.Err != nil {
 			continue
 		}
 		metrics = append(metrics,
-			telemetry.QueueLook{
+			telemetry.QueueSnapshot{
 				Queue: s.Queue, Role: string(doctor.RoleSource), Messages: int64(s.Ready + s.Unsettled),
 				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(s.Consumers),
 			},
-			telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
+			telemetry.QueueSnapshot{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
 		if s.Copies > 0 { // a retry or a held message waits as a copy
-			metrics = append(metrics, telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleWaiting), Messages: int64(s.Copies), Ready: int64(s.Copies)})
+			metrics = append(metrics, telemetry.QueueSnapshot{Queue: s.Queue, Role: string(doctor.RoleWaiting), Messages: int64(s.Copies), Ready: int64(s.Copies)})
 		}
 	}
 	return metrics

@@ -151,10 +151,10 @@ func (e oldestAgeEntry) since() time.Time {
 }
 
 // ages returns the known ages of all parked queues. An empty queue is reported with age zero, so that its alert ends.
-func (c *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedLook {
+func (c *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedSnapshot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out []telemetry.ParkedLook
+	var out []telemetry.ParkedSnapshot
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
 		if !isParked(f, q) {
@@ -164,7 +164,7 @@ func (c *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.Parked
 		if since.IsZero() && q.VHost == c.vhost {
 			since = c.entries[q.Name].since()
 		}
-		metric := telemetry.ParkedLook{VHost: q.VHost, Queue: q.Name}
+		metric := telemetry.ParkedSnapshot{VHost: q.VHost, Queue: q.Name}
 		switch {
 		case q.Messages == 0: // the age stays zero
 		case since.IsZero():

@@ -251,7 +251,7 @@ func TestBrokerMonitor_reports_alarms_and_blocked_connections(t *testing.T) {
 		},
 		Connections: []management.Connection{{State: "running"}, {State: "blocked"}, {State: "blocking"}, {State: "flow"}},
 	}}
-	want := []telemetry.NodeLook{{Node: "a", Memory: true}, {Node: "b", Disk: true, Files: true}, {Node: "c"}}
+	want := []telemetry.NodeSnapshot{{Node: "a", Memory: true}, {Node: "b", Disk: true, Files: true}, {Node: "c"}}
 	if got := nodeMetrics(f); !slices.Equal(got, want) {
 		t.Errorf("%+v", got)
 	}

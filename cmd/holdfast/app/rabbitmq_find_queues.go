@@ -120,7 +120,7 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 // hold queue is named after it. A delay queue has it as its dead-letter routing key or, if retries keep their own key,
 // at the end of its dead-letter exchange's name.
 func (l *rabbitMQList) workQueueOfHoldfastQueue(q *management.Queue, role queues.Role) []string {
-	source, known := topology.KeptFor(q.Name)
+	source, known := topology.SourceOf(q.Name)
 	if role == queues.RoleRetry {
 		source, known = q.Arguments.Text(topology.ArgDeadLetterKey)
 		if !known {

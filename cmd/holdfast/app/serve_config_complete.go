@@ -95,7 +95,7 @@ func (b *ServedBroker) checkQueues(consumedAt map[string]string) (mistakes error
 		switch {
 		case q.Name == "" || looksLikeURL(q.Name):
 			err = q.errorf("%w", errNoQueueName)
-		case slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceBox}, kind): // delay, hold, receipts
+		case slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceReceipts}, kind): // delay, hold, receipts
 			err = q.errorf("%w", errInternalQueue)
 		case isSource && kind == topology.PlaceParked:
 			err = q.errorf("this is a parked queue: name the queue that the service consumes, or move this one to dead_letters")

@@ -46,7 +46,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 		"lease":          func(v settings.Value) { c.Lease = v.Duration(time.Second, 10*time.Minute) },
 		"receipt_queue": func(v settings.Value) {
 			c.ReceiptQueue = v.Text()
-			if err := broker.CheckBox(c.ReceiptQueue); err != nil { // package broker calls a receipt queue a box
+			if err := broker.CheckReceiptQueue(c.ReceiptQueue); err != nil { // package broker calls a receipt queue a box
 				v.Fail("%v", err)
 			}
 		},

@@ -130,7 +130,7 @@ func TestQueueWatch_reports_dead_letters_that_it_can_no_longer_count(t *testing.
 		finder.recount(t.Context(), time.Minute)
 		w.poll(t.Context(), console.Look{}, storedQueues{})
 		later := time.Now().Add(time.Hour)
-		look := telemetry.BrokerLook{ExaminedAt: later}
+		look := telemetry.BrokerSnapshot{ExaminedAt: later}
 		served.reportUnseenQueues(&look)
 		if gaps := w.lastCoverage().gaps; len(gaps) > 0 != step.reported || look.ExaminedAt.Before(later) != step.reported {
 			t.Errorf("count %d has the gaps %q, and was complete at %v", i, gaps, look.ExaminedAt)

@@ -63,7 +63,7 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 		return nil, err
 	}
 	if c.Previous != nil {
-		server.Succeed(c.Previous.Server) // so that it can end that server's alarm about failed writes
+		server.TakeOverFrom(c.Previous.Server) // so that it can end that server's alarm about failed writes
 	}
 	svc.Config.Console.WriteError = server.WriteError // lets the console show that the store cannot be written
 	svc.Config.logHostChanges(c.Previous, c.Logger)

@@ -16,7 +16,7 @@ import (
 func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	var stops []func()
 	for _, b := range s.brokers {
-		stops = append(stops, t.WatchBroker(func() telemetry.BrokerLook {
+		stops = append(stops, t.WatchBroker(func() telemetry.BrokerSnapshot {
 			metrics := b.monitor.Metrics()
 			b.reportUnseenQueues(&metrics)
 			alarms := s.Server.Alarms()
@@ -37,7 +37,7 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 
 // reportUnseenQueues keeps the metrics from looking healthy while serve cannot see its queues. The monitor cannot
 // notice that, because it asks only about the work queues that serve has found.
-func (b *siteBroker) reportUnseenQueues(metrics *telemetry.BrokerLook) {
+func (b *siteBroker) reportUnseenQueues(metrics *telemetry.BrokerSnapshot) {
 	// With no queue to ask about, the monitor would miss that the broker is down.
 	if len(metrics.Queues) == 0 && b.watch.unreachable.Load() {
 		metrics.Up = false
@@ -58,7 +58,7 @@ var alarmStates = map[string]string{incident.Stalled: string(queuestate.NoConsum
 //
 // Prometheus's alert rules follow that verdict. They judge a queue by its numbers only if it has no entry. So a queue
 // that the configuration leaves out gets an entry without a state, which keeps those rules quiet.
-func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
+func (b *siteBroker) addAlarms(metrics *telemetry.BrokerSnapshot, alarms map[incident.Source]string) {
 	vhost := VHostOf(b.Config.URL)
 	workQueueRoles := map[string]string{}
 	for _, q := range metrics.Queues {
@@ -69,13 +69,13 @@ func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[inciden
 		}
 		workQueueRoles[q.Queue] = q.Role
 		if !watched && b.isExcludedFromWatch(q.Queue) {
-			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: q.Queue, Role: q.Role})
+			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmSnapshot{VHost: vhost, Queue: q.Queue, Role: q.Role})
 		}
 	}
 	for source, kind := range alarms {
 		if source.Broker == b.Name {
 			role := cmp.Or(workQueueRoles[source.Queue], string(doctor.RoleSource))
-			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: source.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
+			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmSnapshot{VHost: vhost, Queue: source.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[inciden
 // dropFindingsThatAlarmsCover removes the doctor's findings that a queue's state shows too, such as a missing consumer.
 // It does so for the queues that serve watches, and for those that the configuration leaves out. The alert rule
 // HoldfastFindings goes by this metric alone, so it could otherwise fire whatever serve's verdict on the queue is.
-func (b *siteBroker) dropFindingsThatAlarmsCover(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
+func (b *siteBroker) dropFindingsThatAlarmsCover(metrics *telemetry.BrokerSnapshot, alarms map[incident.Source]string) {
 	if len(metrics.Findings) == 0 {
 		return
 	}
@@ -102,8 +102,8 @@ func (b *siteBroker) dropFindingsThatAlarmsCover(metrics *telemetry.BrokerLook, 
 
 // Metrics says what fails in the site, and how many failed messages it leaves on its brokers. fileRefused says that a
 // changed configuration file could not be used, which only the caller knows.
-func (s *Site) Metrics(fileRefused bool) telemetry.ServerLook {
-	metrics := telemetry.ServerLook{Up: s.storeWorks(), ConfigRefused: fileRefused, Untaken: map[telemetry.BrokerQueue]int64{}}
+func (s *Site) Metrics(fileRefused bool) telemetry.ServerSnapshot {
+	metrics := telemetry.ServerSnapshot{Up: s.storeWorks(), ConfigRefused: fileRefused, Untaken: map[telemetry.BrokerQueue]int64{}}
 	for _, t := range s.Troubles() {
 		failing := telemetry.BrokerQueue{Broker: t.Broker, Queue: t.Queue}
 		if t.Broker != "" && !slices.Contains(metrics.Failing, failing) {

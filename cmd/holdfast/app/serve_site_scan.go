@@ -125,7 +125,7 @@ func (svc *StoreService) receiptQueue(ctx context.Context) (string, error) {
 	if svc.Config.ReceiptQueue != "" {
 		return svc.Config.ReceiptQueue, nil
 	}
-	return svc.store.Box(ctx) // the store calls its receipt queue a box
+	return svc.store.ReceiptQueue(ctx) // the store calls its receipt queue a box
 }
 
 // troubles returns what fails in the broker's scans: the list that its patterns need, or the binding of receipts.

@@ -65,7 +65,7 @@ func (b *ServedBroker) resolveChosenQueues(ctx context.Context, driver Broker) (
 
 // queuesToDrain returns the failure queues that the entry names, each once. To drain a queue is to move its messages
 // into the store. The queues that patterns match are added later, by the finder.
-func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, mistakes error) {
+func (b *ServedBroker) queuesToDrain(driver broker.FailureQueueNamer) (queues []string, mistakes error) {
 	if b.takesNothing {
 		return nil, nil
 	}
@@ -93,7 +93,7 @@ func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, mis
 // isHoldQueue reports whether queue is a hold queue, whose messages will return to their work queue by themselves. Most
 // drivers add their own ending to the work queue's name, so this tries each prefix of queue as that name. SQS keeps
 // ".fifo" at the very end. This misses a hold queue whose name also gets a prefix, as on Kafka.
-func isHoldQueue(driver broker.Places, queue string) bool {
+func isHoldQueue(driver broker.FailureQueueNamer, queue string) bool {
 	stem := strings.TrimSuffix(queue, ".fifo")
 	fifoSuffix := queue[len(stem):] // may be empty
 	for end := 1; end < len(stem); end++ {

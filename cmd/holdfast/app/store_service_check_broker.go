@@ -53,7 +53,7 @@ func (svc *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opene
 	}
 	receiptQueue := svc.Config.ReceiptQueue
 	if s, err := svc.Store(ctx); err == nil && receiptQueue == "" {
-		receiptQueue, _ = s.Box(ctx) // the name that the store has chosen; checkStore reports the error
+		receiptQueue, _ = s.ReceiptQueue(ctx) // the name that the store has chosen; checkStore reports the error
 	}
 	// Consumers report the outcome of replays on the receipt queue. A store that does not exist yet will choose a random
 	// name for it, so "new" tests the same rights.

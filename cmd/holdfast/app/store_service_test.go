@@ -44,7 +44,7 @@ func TestStoreMetrics_add_up_by_queue_and_keep_empty_ones(t *testing.T) {
 		At: now, Places: []failures.Place{{Queue: "empty"}, {Queue: "shared"}}, Plans: []failures.Plan{{Stage: failures.Stopped}, {Stage: failures.Paused}},
 		Backlogs: []failures.Backlog{{Place: "shared", Waiting: 2, Oldest: now.Add(-time.Hour)}, {Place: "shared", Waiting: 1}},
 	})
-	if want := []telemetry.StoredLook{{Queue: "empty"}, {Queue: "shared", Waiting: 3, Oldest: time.Hour}}; !reflect.DeepEqual(probe.Queues, want) || probe.StoppedPlans != 1 {
+	if want := []telemetry.StoredSnapshot{{Queue: "empty"}, {Queue: "shared", Waiting: 3, Oldest: time.Hour}}; !reflect.DeepEqual(probe.Queues, want) || probe.StoppedPlans != 1 {
 		t.Errorf("%+v", probe)
 	}
 }

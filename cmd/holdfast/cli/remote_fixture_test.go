@@ -62,7 +62,7 @@ func (o *storeFixture) carryDiscards(r *http.Request) {
 	status, _ := o.store.Status(r.Context()) // the command reports a discard that stays
 	for _, p := range status.Plans {
 		if server, err := failures.NewServer(o.store, failures.ServerConfig{}); err == nil && p.Kind == failures.Discard && p.Stage.Active() {
-			_ = server.Carry(r.Context(), p.ID)
+			_ = server.RunPlan(r.Context(), p.ID)
 		}
 	}
 }

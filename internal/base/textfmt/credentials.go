@@ -14,8 +14,8 @@ import (
 	"strings"
 )
 
-// CredentialMask replaces a credential, as it does in net/url.
-const CredentialMask = "xxxxx"
+// credentialMask replaces a credential, as it does in net/url.
+const credentialMask = "xxxxx"
 
 // Span is a range of bytes.
 type Span struct{ Start, End int }
@@ -28,7 +28,7 @@ func WithoutCredentials(text string, known ...string) string {
 	return MaskSpans(text, FindCredentials(text, known...))
 }
 
-// MaskSpans puts [CredentialMask] in the place of spans. They must be sorted by their start, and may overlap.
+// MaskSpans puts [credentialMask] in the place of spans. They must be sorted by their start, and may overlap.
 func MaskSpans(text string, spans []Span) string {
 	if len(spans) == 0 {
 		return text
@@ -37,7 +37,7 @@ func MaskSpans(text string, spans []Span) string {
 	copied := 0 // text is copied or masked up to here
 	for i, s := range spans {
 		if i == 0 || s.Start > copied { // otherwise s overlaps or touches the previous span, and shares its mask
-			out.WriteString(text[copied:s.Start] + CredentialMask)
+			out.WriteString(text[copied:s.Start] + credentialMask)
 		}
 		copied = max(copied, s.End)
 	}
@@ -137,7 +137,7 @@ func looksRandom(value string) bool {
 // parts of Holdfast write "(hidden)" or ***. They also summarise similar errors in one line, with # for whatever
 // differs among them. A heuristic may end a value before a closing bracket, so "(hidden" is enough.
 func isMask(value string) bool {
-	return value == CredentialMask || strings.HasPrefix(value, "(hidden") || strings.Trim(value, "#*") == ""
+	return value == credentialMask || strings.HasPrefix(value, "(hidden") || strings.Trim(value, "#*") == ""
 }
 
 var (

@@ -65,7 +65,7 @@ func TestWithoutCredentials_masks(t *testing.T) {
 		var want strings.Builder
 		for part := range strings.SplitSeq(marked, "«") {
 			if _, after, has := strings.Cut(part, "»"); has {
-				part = CredentialMask + after
+				part = credentialMask + after
 			}
 			want.WriteString(part)
 		}

@@ -16,12 +16,12 @@ var queryCredential = regexp.MustCompile(`(?i)([?&](?:key|sig|[\w-]*(?:api[_-]?k
 // on it. To show a text, use [WithoutCredentials], which finds more.
 func WithoutPasswords(text string) string {
 	if strings.Contains(text, "?") {
-		text = queryCredential.ReplaceAllString(text, "${1}"+CredentialMask)
+		text = queryCredential.ReplaceAllString(text, "${1}"+credentialMask)
 	}
 	if !strings.Contains(text, "@") {
 		return text
 	}
-	return urlPassword.ReplaceAllString(text, "${1}"+CredentialMask+"@")
+	return urlPassword.ReplaceAllString(text, "${1}"+credentialMask+"@")
 }
 
 // WithoutURLPasswords masks only the logins of URLs and the paths of webhooks. Use it for a message's data, in which a

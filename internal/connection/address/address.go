@@ -9,20 +9,20 @@ import (
 	"strings"
 )
 
-// ErrSplit is the error for a URL with an @ after its host. The cause is nearly always a password with a "/", "?" or
+// errSplit is the error for a URL with an @ after its host. The cause is nearly always a password with a "/", "?" or
 // "#" that was not percent-encoded. A parser then takes the user for the host, and the password for a port and a path.
-var ErrSplit = errors.New("an @ follows the host: percent-encode the reserved characters of the user and the password (/ is %2F, ? is %3F, # is %23), " +
+var errSplit = errors.New("an @ follows the host: percent-encode the reserved characters of the user and the password (/ is %2F, ? is %3F, # is %23), " +
 	"and an @ that belongs to a path or a parameter (%40)")
 
-// ErrMisplaced is the error for a URL with "password=" in its host or its path. Other errors would print that password
+// errMisplaced is the error for a URL with "password=" in its host or its path. Other errors would print that password
 // as the name of a server, a database or a virtual host.
-var ErrMisplaced = errors.New("a password is part of the host or the path: put it before the host, as in user:password@host")
+var errMisplaced = errors.New("a password is part of the host or the path: put it before the host, as in user:password@host")
 
 // ErrUnreadable is the error for any other URL that cannot be read. None of these errors wraps that of net/url, which
 // quotes the URL.
 var ErrUnreadable = errors.New("it cannot be read as a URL: percent-encode the reserved characters of the user and the password (% is %25)")
 
-// Parse reads a URL. Its error is [ErrSplit], [ErrMisplaced] or [ErrUnreadable] and shows
+// Parse reads a URL. Its error is [errSplit], [errMisplaced] or [ErrUnreadable] and shows
 // nothing of it.
 func Parse(raw string) (*url.URL, error) {
 	if err := Check(raw); err != nil {
@@ -35,15 +35,15 @@ func Parse(raw string) (*url.URL, error) {
 	return u, nil
 }
 
-// Check returns [ErrSplit] or [ErrMisplaced] where Parse would. It is for URLs that another library reads,
+// Check returns [errSplit] or [errMisplaced] where Parse would. It is for URLs that another library reads,
 // and for those that net/url does not understand, such as sqs:REGION.
 func Check(raw string) error {
 	if hasAtAfterHost(raw) {
-		return ErrSplit
+		return errSplit
 	}
 	hostAndPath, _, _ := strings.Cut(raw[strings.LastIndexByte(raw, '@')+1:], "?")
 	if strings.Contains(strings.ToLower(hostAndPath), "password=") {
-		return ErrMisplaced
+		return errMisplaced
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func TestParseRefusesAPasswordThatSplitsTheURL(t *testing.T) {
 	t.Parallel()
 	for _, password := range []string{"/hunter2", "?hunter2", "#hunter2", "12/hunter2", "12?hunter2", "12#hunter2", "x@y/hunter2", "//hunter2"} {
 		for _, raw := range []string{"amqp://svc:" + password + "@rabbit/prod", "http://" + password + "@rabbit", "amqp:svc:" + password + "@rabbit"} {
-			if _, err := Parse(raw); !errors.Is(err, ErrSplit) || strings.Contains(err.Error(), "hunter2") {
+			if _, err := Parse(raw); !errors.Is(err, errSplit) || strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("%s: %v", raw, err)
 			}
 		}

@@ -39,7 +39,7 @@ func ParseList(raw string) ([]*url.URL, error) {
 	}
 	// If only a later URL has a login, the separator may really be a part of the first URL's password.
 	if list[0].User == nil && strings.Contains(raw, "@") {
-		return nil, ErrSplit
+		return nil, errSplit
 	}
 	return list, nil
 }

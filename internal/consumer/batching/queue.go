@@ -14,8 +14,8 @@ const (
 	MaxWait     = time.Minute
 	DefaultWait = 10 * time.Millisecond
 
-	// MaxBytes limits the bodies of a batch. The last message may exceed it.
-	MaxBytes = 16 << 20
+	// maxBytes limits the bodies of a batch. The last message may exceed it.
+	maxBytes = 16 << 20
 
 	// A batch that must flush early starts once no call has arrived for quietTime. See WithEarlyFlush.
 	quietTime = 4 * time.Millisecond
@@ -80,7 +80,7 @@ func (q *Queue[C]) fill(first C) []C {
 	quiet := time.NewTicker(quietTime)
 	defer quiet.Stop()
 	atLastTick := len(calls)
-	for over := time.After(q.wait); len(calls) < q.size && bytes < MaxBytes; {
+	for over := time.After(q.wait); len(calls) < q.size && bytes < maxBytes; {
 		select {
 		case c := <-q.Fresh:
 			calls = append(calls, c)

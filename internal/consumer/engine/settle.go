@@ -287,14 +287,14 @@ func (j *job) reportReplayOutcome() {
 	}
 	headers := j.delivery.Message().Headers
 	if watched, _ := headers[broker.HeaderWatched].(string); watched != "" && len(watched) <= maxWatchedName {
-		if teller, can := j.session.driver.(broker.Teller); can {
+		if reporter, can := j.session.driver.(broker.OutcomeReporter); can {
 			replay, _ := headers[broker.HeaderReplayID].(string)
-			teller.Tell(replay, j.replayOutcome(watched))
+			reporter.ReportOutcome(replay, j.replayOutcome(watched))
 		}
 	}
 	if receiptQueue, replay, wanted := broker.WantsReceipt(headers); wanted {
-		if receipter, can := j.session.driver.(broker.Receipter); can {
-			receipter.Receipt(receiptQueue, j.replayOutcome(replay))
+		if sender, can := j.session.driver.(broker.ReceiptSender); can {
+			sender.SendReceipt(receiptQueue, j.replayOutcome(replay))
 		}
 	}
 }

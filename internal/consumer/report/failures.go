@@ -69,8 +69,8 @@ func (f *Failures) Describe(c *Consumer, now time.Time) {
 	c.Causes = Largest(all)
 }
 
-// Largest sorts causes in place, most frequent first, and returns the first [MaxCauses].
+// Largest sorts causes in place, most frequent first, and returns the first [maxCauses].
 func Largest(causes []Cause) []Cause {
 	slices.SortFunc(causes, func(a, b Cause) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Group, b.Group)) })
-	return causes[:min(len(causes), MaxCauses)]
+	return causes[:min(len(causes), maxCauses)]
 }

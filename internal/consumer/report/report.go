@@ -29,8 +29,8 @@ const (
 	// MaxBytes limits a report, and its answer.
 	MaxBytes = 8 << 10
 
-	// MaxCauses is how many causes a report may name.
-	MaxCauses = 5
+	// maxCauses is how many causes a report may name.
+	maxCauses = 5
 
 	// MaxName limits a host, a release and the type of an error, in bytes.
 	MaxName = 128
@@ -112,8 +112,8 @@ func (r *Report) Check() error {
 	switch {
 	case r.Queue == "" || r.Instance == "" || r.Condition == "":
 		return errors.New("a report needs queue, instance and condition")
-	case len(r.Causes) > MaxCauses:
-		return fmt.Errorf("a report has at most %d causes", MaxCauses)
+	case len(r.Causes) > maxCauses:
+		return fmt.Errorf("a report has at most %d causes", maxCauses)
 	}
 	words := []string{r.Instance, r.Condition, r.BrakedBy}
 	longest := max(len(r.Host), len(r.Release))

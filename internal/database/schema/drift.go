@@ -79,7 +79,7 @@ func (s Set) Verify(
 	if err != nil {
 		return err
 	}
-	differences := strings.Join(Differences(want, actual), "; ")
+	differences := strings.Join(differences(want, actual), "; ")
 	switch {
 	case differences == "":
 		return nil
@@ -100,8 +100,8 @@ func (s Set) tooOldError(version, needed int64) error {
 // ErrAbsent is the [store.ErrSchema] of tables that nobody has created.
 var ErrAbsent = fmt.Errorf("%w: the tables are not there", store.ErrSchema)
 
-// Differences names each way in which actual differs from want.
-func Differences(want, actual []Object) []string {
+// differences names each way in which actual differs from want.
+func differences(want, actual []Object) []string {
 	unmatched := make(map[string]string) // the definitions in actual; in the end, only of objects that want lacks
 	for _, o := range actual {
 		unmatched[o.Name] = o.Is

@@ -35,8 +35,8 @@ type Receipts struct{ pending chan *receipt }
 // NewReceipts returns an empty queue.
 func NewReceipts() *Receipts { return &Receipts{make(chan *receipt, maxPendingReceipts)} }
 
-// Receipt implements [broker.Receipter]. It drops the receipt if too many are pending.
-func (q *Receipts) Receipt(box string, n broker.News) {
+// SendReceipt implements [broker.ReceiptSender]. It drops the receipt if too many are pending.
+func (q *Receipts) SendReceipt(box string, n broker.News) {
 	select {
 	case q.pending <- &receipt{box, n}:
 	default:

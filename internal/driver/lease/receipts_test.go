@@ -31,7 +31,7 @@ func TestReceipts_are_bounded_and_hold_up_nobody(t *testing.T) {
 			s := Open(o, broker.Subscription{}, Config{Lease: time.Minute}, func() {})
 			s.Start()
 			for range 2 * maxPendingReceipts {
-				s.Receipt("box", broker.News{})
+				s.SendReceipt("box", broker.News{})
 			}
 			if s.End(broker.ErrClosed); answers {
 				close(o.open)

@@ -70,7 +70,7 @@ func SourceNames(ctx context.Context, driver any, queues []string) ([]string, er
 // ParkingDriver names its parked queues, and counts them.
 type ParkingDriver interface {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // FindParkedQueues asks d if it is a [ParkedFinder], and otherwise uses [FindOwnParkedQueue].

@@ -1,6 +1,6 @@
 package sift
 
-// A courier (broker.Courier) publishes messages that were read earlier, for example from the failure store, back to the
+// A copy publisher (broker.CopyPublisher) publishes messages that were read earlier, for example from the failure store, back to the
 // broker. This file builds one for drivers whose publishing calls block. It runs several calls at once, but publishes
 // the copies with the same ordering key one after another.
 
@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// CopyBuilder makes the copies for a courier. One goroutine calls it, in the order of the copies. An error means that
+// CopyBuilder makes the copies for a copy publisher. One goroutine calls it, in the order of the copies. An error means that
 // nothing was published.
 type CopyBuilder interface {
-	// Copy and Reply prepare what [broker.Courier.Send] publishes: a copy of m for the action's target, or an answer to
+	// Copy and Reply prepare what [broker.CopyPublisher.Send] publishes: a copy of m for the action's target, or an answer to
 	// m's sender.
 	Copy(ctx context.Context, m *broker.Stored, a broker.Action) (PreparedCopy, error)
 	Reply(ctx context.Context, m *broker.Stored, r *broker.Reply) (PreparedCopy, error)
-	// Return prepares the copy of [broker.Courier.Return], which puts m back into the queue that it was taken from.
+	// Return prepares the copy of [broker.CopyPublisher.Return], which puts m back into the queue that it was taken from.
 	// mark is the value of its header [broker.HeaderImported].
 	Return(ctx context.Context, m *broker.Stored, mark string) (PreparedCopy, error)
 }
@@ -40,16 +40,16 @@ type PreparedCopy struct {
 	VerifyRouted func() error
 }
 
-// NewCourier returns a courier that has at most window copies in flight.
-func NewCourier(ctx context.Context, p CopyBuilder, window int) broker.Courier {
-	return newCourier(ctx, p, window)
+// NewCopyPublisher returns a copy publisher that has at most window copies in flight.
+func NewCopyPublisher(ctx context.Context, p CopyBuilder, window int) broker.CopyPublisher {
+	return newCopyPublisher(ctx, p, window)
 }
 
 // PublishMany lets a producer publish many messages without waiting for each ([broker.Serial.PublishMany]), on a driver
 // whose calls block. Only messages with the same key keep their order. send returns a function that waits for the
 // outcome, and end gives up on what is still in flight.
 func PublishMany(ctx context.Context, prepare func(broker.Target, *broker.Message) (PreparedCopy, error)) (send broker.Send, end func()) {
-	c := newCourier(ctx, nil, DefaultMaxCopied) // it needs no builder, because send prepares each copy
+	c := newCopyPublisher(ctx, nil, DefaultMaxCopied) // it needs no builder, because send prepares each copy
 	return func(to broker.Target, m *broker.Message) (func() error, error) {
 		p, err := prepare(to, m)
 		if err != nil {
@@ -57,7 +57,7 @@ func PublishMany(ctx context.Context, prepare func(broker.Target, *broker.Messag
 		}
 		result := make(chan error, 1)
 		c.buildAndPublish(func(err error) {
-			// The courier has made a forbidden target's error concern only this message (classifyCopyError). Undo that,
+			// The copy publisher has made a forbidden target's error concern only this message (classifyCopyError). Undo that,
 			// because a producer should stop there.
 			if forbidden, ok := errors.AsType[*forbiddenError](err); ok {
 				err = forbidden.error
@@ -68,13 +68,13 @@ func PublishMany(ctx context.Context, prepare func(broker.Target, *broker.Messag
 	}, c.Close
 }
 
-func newCourier(ctx context.Context, p CopyBuilder, window int) *courier {
-	c := &courier{builder: p, slots: make(chan struct{}, window)}
+func newCopyPublisher(ctx context.Context, p CopyBuilder, window int) *copyPublisher {
+	c := &copyPublisher{builder: p, slots: make(chan struct{}, window)}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	return c
 }
 
-type courier struct {
+type copyPublisher struct {
 	builder   CopyBuilder
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -91,9 +91,9 @@ type pendingCopy struct {
 	blocksKey bool // valid once done is closed: no later copy with its key may be published
 }
 
-var errNotSent = fmt.Errorf("the copy was not sent, because its courier has stopped: %w", broker.ErrClosed)
+var errNotSent = fmt.Errorf("the copy was not sent, because its copy publisher has stopped: %w", broker.ErrClosed)
 
-func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
+func (c *copyPublisher) Send(m *broker.Stored, a broker.Action, done func(error)) {
 	c.buildAndPublish(done, func() (PreparedCopy, error) {
 		switch a.Verb {
 		case broker.VerbCopy:
@@ -101,16 +101,16 @@ func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
 		case broker.VerbReply:
 			return c.builder.Reply(c.ctx, m, a.Reply)
 		default:
-			return PreparedCopy{}, fmt.Errorf("%w: a courier sends copies and replies, not verb %d", broker.ErrConfig, a.Verb)
+			return PreparedCopy{}, fmt.Errorf("%w: a copy publisher sends copies and replies, not verb %d", broker.ErrConfig, a.Verb)
 		}
 	})
 }
 
-func (c *courier) Return(m *broker.Stored, mark string, done func(error)) {
+func (c *copyPublisher) Return(m *broker.Stored, mark string, done func(error)) {
 	c.buildAndPublish(done, func() (PreparedCopy, error) { return c.builder.Return(c.ctx, m, mark) })
 }
 
-func (c *courier) Close() {
+func (c *copyPublisher) Close() {
 	c.cancel()
 	c.sending.Lock()
 	defer c.sending.Unlock()
@@ -118,7 +118,7 @@ func (c *courier) Close() {
 }
 
 // buildAndPublish waits for a free slot, prepares a copy, and publishes it in the background. done gets the outcome.
-func (c *courier) buildAndPublish(done func(error), prepare func() (PreparedCopy, error)) {
+func (c *copyPublisher) buildAndPublish(done func(error), prepare func() (PreparedCopy, error)) {
 	c.sending.Lock()
 	defer c.sending.Unlock()
 	c.slots <- struct{}{}
@@ -148,7 +148,7 @@ func (c *courier) buildAndPublish(done func(error), prepare func() (PreparedCopy
 // orderByKey returns a function that publishes p after the earlier copies with its key. If one of those has failed, p
 // is not sent, because it might overtake that copy. The exception is a failure that concerns only that message, such as
 // a refusal.
-func (c *courier) orderByKey(p PreparedCopy) (deliver func() error) {
+func (c *copyPublisher) orderByKey(p PreparedCopy) (deliver func() error) {
 	if p.Key == "" {
 		return p.Publish
 	}
@@ -164,7 +164,7 @@ func (c *courier) orderByKey(p PreparedCopy) (deliver func() error) {
 			}
 		}
 		err := p.Publish()
-		pending.blocksKey = err != nil && !broker.OfOne(classifyCopyError(err)) // OfOne: only this message was refused
+		pending.blocksKey = err != nil && !broker.ConcernsOneMessage(classifyCopyError(err)) // ConcernsOneMessage: only this message was refused
 		if !pending.blocksKey {
 			c.lastByKey.CompareAndDelete(p.Key, pending) // unless a later copy has taken its place
 		}
@@ -173,11 +173,11 @@ func (c *courier) orderByKey(p PreparedCopy) (deliver func() error) {
 }
 
 // classifyCopyError makes the error of a forbidden or unsupported target also match broker.ErrRefused, which fails only
-// this message. Otherwise the caller would give up on the courier, although another would do no better, and the next
+// this message. Otherwise the caller would give up on the copy publisher, although another would do no better, and the next
 // message may have another target. An unknown outcome stays as it is, because ErrRefused would deny that the copy may
 // have arrived.
 func classifyCopyError(err error) error {
-	if err == nil || broker.OfOne(err) || errors.Is(err, broker.ErrUnknown) {
+	if err == nil || broker.ConcernsOneMessage(err) || errors.Is(err, broker.ErrUnknown) {
 		return err
 	}
 	if errors.Is(err, broker.ErrPermission) || errors.Is(err, broker.ErrUnsupported) {

@@ -64,7 +64,7 @@ func Collect[T any](ctx context.Context, box Queue[T], limits broker.Batch, keep
 		box.Close(nil)
 		return err
 	}
-	return Drain(ctx, box, limits, broker.KeepNews(keep)) // KeepNews decodes the messages as receipts
+	return Drain(ctx, box, limits, broker.KeepReceipts(keep)) // KeepReceipts decodes the messages as receipts
 }
 
 // batchReader gathers the messages of a queue into batches.

@@ -72,10 +72,10 @@ func (c fakeCopyBuilder) Return(_ context.Context, _ *broker.Stored, key string)
 	}}, nil
 }
 
-func TestCourier_lets_no_copy_overtake_one_of_its_key(t *testing.T) {
+func TestCopyPublisher_lets_no_copy_overtake_one_of_its_key(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, got := fakeCopyBuilder{begun: make(chan chan error, 3)}, make([]error, 3)
-		c := NewCourier(t.Context(), p, 3)
+		c := NewCopyPublisher(t.Context(), p, 3)
 		for i := range got {
 			c.Return(nil, "key", func(err error) { got[i] = err })
 		}

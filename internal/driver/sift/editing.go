@@ -18,9 +18,9 @@ import (
 type EditingSifter struct {
 	broker.Sifter
 
-	// WithoutCourier sends the copies if the driver has no [broker.Courier], its usual publisher for them. It may be
+	// WithoutCopyPublisher sends the copies if the driver has no [broker.CopyPublisher], its usual publisher for them. It may be
 	// nil.
-	WithoutCourier func(context.Context, *broker.Stored, broker.Action) error
+	WithoutCopyPublisher func(context.Context, *broker.Stored, broker.Action) error
 }
 
 // ErrOriginalsLeft is part of the error of an [EditingSifter] that has sent copies and could not confirm the removal of
@@ -72,22 +72,22 @@ type sendFunc func(*broker.Stored, broker.Action) error
 
 // open returns the function that publishes the copies, and one that releases its resources.
 func (s EditingSifter) open(ctx context.Context) (send sendFunc, end func(), err error) {
-	drainer, can := s.Sifter.(broker.Drainer) // OpenCourier belongs to this interface
-	if !can && s.WithoutCourier == nil {
+	drainer, can := s.Sifter.(broker.Drainer) // OpenCopyPublisher belongs to this interface
+	if !can && s.WithoutCopyPublisher == nil {
 		return nil, nil, fmt.Errorf("%w: this broker cannot send edited copies", broker.ErrUnsupported)
 	}
 	if !can {
-		return func(m *broker.Stored, a broker.Action) error { return s.WithoutCourier(ctx, m, a) }, func() {}, nil
+		return func(m *broker.Stored, a broker.Action) error { return s.WithoutCopyPublisher(ctx, m, a) }, func() {}, nil
 	}
-	courier, err := drainer.OpenCourier(ctx)
+	copyPublisher, err := drainer.OpenCopyPublisher(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	return func(m *broker.Stored, a broker.Action) error {
 		outcome := make(chan error, 1)
-		courier.Send(m, a, func(err error) { outcome <- err })
+		copyPublisher.Send(m, a, func(err error) { outcome <- err })
 		return <-outcome
-	}, courier.Close, nil
+	}, copyPublisher.Close, nil
 }
 
 // editingScan is the state of one call of [EditingSifter.Sift].

@@ -167,8 +167,8 @@ func (l *Leases[M]) remove(ctx context.Context, list []messageLease) []error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, m := range list {
-		// OfOne is true for an error that concerns only this message.
-		deletedOrRefused := errs[i] == nil || broker.OfOne(errs[i])
+		// ConcernsOneMessage is true for an error that concerns only this message.
+		deletedOrRefused := errs[i] == nil || broker.ConcernsOneMessage(errs[i])
 		if deletedOrRefused && l.byID[m.id].receipt == m.receipt {
 			delete(l.byID, m.id)
 		}

@@ -7,7 +7,7 @@
 // messages and cannot count them. RabbitMQ has its own loop.
 //
 // The package also has the code that drivers share for a failure store, which is a database of failed messages: [Drain]
-// and [Collect] fill it, and [NewCourier] sends messages from it back to the broker.
+// and [Collect] fill it, and [NewCopyPublisher] sends messages from it back to the broker.
 package sift
 
 import (
@@ -69,10 +69,10 @@ func (r *Run) counter(v broker.Verb) *int {
 }
 
 // removalError returns the error to report for a removal that followed the verb after. An error about one message
-// (broker.OfOne) would normally tell the caller that its copy did not arrive. Here the copy has arrived, so the error
+// (broker.ConcernsOneMessage) would normally tell the caller that its copy did not arrive. Here the copy has arrived, so the error
 // becomes broker.ErrUnknown.
 func removalError(err error, after broker.Verb) error {
-	if after != broker.VerbDrop && broker.OfOne(err) {
+	if after != broker.VerbDrop && broker.ConcernsOneMessage(err) {
 		return fmt.Errorf("the copy has arrived, but its original was not removed: %w: %s", broker.ErrUnknown, err.Error())
 	}
 	return err

@@ -28,9 +28,9 @@ var (
 	}
 )
 
-// AWSFields returns the names of the attributes that Lambda, EventBridge or Scheduler has added to a dead letter, or
+// awsFields returns the names of the attributes that Lambda, EventBridge or Scheduler has added to a dead letter, or
 // nil. The names are so common that they count only together, and only on SQS.
-func AWSFields(headers map[string]any) []string {
+func awsFields(headers map[string]any) []string {
 	h := table(headers)
 	for _, fields := range [][]string{eventBridgeFields, schedulerFields, lambdaFields} {
 		hasFirstThree := h.has(fields[0]) && h.has(fields[1]) && h.has(fields[2])
@@ -44,7 +44,7 @@ func AWSFields(headers map[string]any) []string {
 // hasAWSFields reports whether the service with these attributes has sent l to its queue. That is false if SQS has
 // moved l there by a redrive policy: then the message has failed in a queue since, and the attributes are stale.
 func hasAWSFields(l DeadLetter, fields []string) bool {
-	return !l.DeadLettered && slices.Equal(AWSFields(l.Headers), fields)
+	return !l.DeadLettered && slices.Equal(awsFields(l.Headers), fields)
 }
 
 // readFailedDelivery returns the read function for a rule or a schedule that could not reach its target.
@@ -109,7 +109,7 @@ var lambda = library{
 		return Claim{Queue: strings.TrimSuffix(v.RequestContext.text("functionArn"), ":$LATEST"), KeyOnly: true, Moved: true}
 	},
 	payload:              lambdaPayload,
-	commonlyNamedHeaders: func(h table) []string { return AWSFields(h) }, // also those of EventBridge and Scheduler
+	commonlyNamedHeaders: func(h table) []string { return awsFields(h) }, // also those of EventBridge and Scheduler
 }
 
 // invocation is the record that Lambda sends to a destination:

@@ -36,8 +36,8 @@ const (
 	flagCaptureInvalid
 )
 
-// ErrDamaged means that the bytes are not an envelope of this version.
-var ErrDamaged = errors.New("the stored form of its headers is damaged")
+// errDamaged means that the bytes are not an envelope of this version.
+var errDamaged = errors.New("the stored form of its headers is damaged")
 
 // stringFields lists the strings of m in their stored order.
 func stringFields(m *broker.Stored) [12]*string {
@@ -103,11 +103,11 @@ func readCapture(fields map[string]any) (*broker.Capture, error) {
 	}, "")
 }
 
-// Read returns the message with this envelope and body, or [ErrDamaged].
+// Read returns the message with this envelope and body, or [errDamaged].
 func Read(envelope, body []byte) (*broker.Stored, error) {
 	r := reader{rest: string(envelope)}
 	if r.byte() != version {
-		return nil, ErrDamaged
+		return nil, errDamaged
 	}
 	flags := r.byte()
 	m := &broker.Stored{Message: &broker.Message{Body: body}, Hearsay: flags&flagHearsay != 0}
@@ -137,7 +137,7 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 		m.CaptureErr = errors.New(r.text())
 	}
 	if r.damaged || r.rest != "" {
-		return nil, ErrDamaged
+		return nil, errDamaged
 	}
 	return m, nil
 }

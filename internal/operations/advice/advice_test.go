@@ -53,6 +53,6 @@ func TestLookupNeedsOnlyTheStore(t *testing.T) {
 	must(store.Plans.Start(ctx, plan.ID, by))
 	server, err := failures.NewServer(store, failures.ServerConfig{})
 	must(err)
-	must(server.Carry(ctx, plan.ID))
+	must(server.RunPlan(ctx, plan.ID))
 	want("state:all", "")
 }

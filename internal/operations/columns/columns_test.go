@@ -12,7 +12,7 @@ func TestRowsAreComparedWithoutHiddenValues(t *testing.T) {
 	rows := map[int64]Row{}
 	for i := range int64(6) {
 		tree, _ := content.Body{Text: fmt.Appendf(nil, `{"amount":%d,"order_id":%d,"currency":"SEK","card":%q,"items":[{"qty":%d}]}`, i, i, redact.Mask, i/4)}.Tree()
-		rows[i] = Flatten(tree)
+		rows[i] = flatten(tree)
 	}
 	if got := fmt.Sprint(Differing(rows, 2)); got != "[body.order_id body.items.qty]" {
 		t.Error(got)
@@ -54,12 +54,12 @@ func FuzzColumns(f *testing.F) {
 	f.Add(`{"a":[{"b":null},[]]}`, "body.a.b, header.X")
 	f.Fuzz(func(t *testing.T, body, list string) {
 		tree, _ := content.Body{Text: []byte(body)}.Tree() // nil is a tree, too
-		if differing := Differing(map[int64]Row{1: Flatten(tree), 2: Flatten(tree)}, 4); len(differing) > 0 {
+		if differing := Differing(map[int64]Row{1: flatten(tree), 2: flatten(tree)}, 4); len(differing) > 0 {
 			t.Errorf("equal bodies differ in %q", differing)
 		}
 		names, _ := Parse(list)
 		for _, name := range names {
-			Cell(Flatten(tree), name)
+			Cell(flatten(tree), name)
 		}
 	})
 }

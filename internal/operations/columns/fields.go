@@ -64,8 +64,8 @@ func Parse(lists ...string) (names []string, err error) {
 // choose such a name, but it is never offered.
 const aliasPrefix = "alias:"
 
-// Flatten returns the fields of a decoded body. The items of a list share one name, and their values are joined.
-func Flatten(tree *content.Value) Row {
+// flatten returns the fields of a decoded body. The items of a list share one name, and their values are joined.
+func flatten(tree *content.Value) Row {
 	values, row := map[string][]string{}, Row{}
 	if tree != nil {
 		collectValues(values, "body", aliasPaths{"body", "body"}, tree)
@@ -157,7 +157,7 @@ func findKey[V any](values map[string]V, name string) (best string, found bool) 
 	return best, found
 }
 
-// valueAt looks up a path in a JSON body. It finds what [Flatten] has no name for: a whole object, or a position in a
+// valueAt looks up a path in a JSON body. It finds what [flatten] has no name for: a whole object, or a position in a
 // list.
 func valueAt(body string, path []string) (string, bool) {
 	var node any

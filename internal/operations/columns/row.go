@@ -36,7 +36,7 @@ func ReadView(shown *masked.Message, stored *broker.Stored, e *triage.Entry) (Ro
 	size := len(body.Text)
 	if size <= MaxBody && utf8.Valid(body.Text) {
 		tree, _ := body.Tree() // if only a part can be parsed, a list shows that part
-		row = Flatten(tree)
+		row = flatten(tree)
 		row["body"] = string(body.Text)
 	}
 	size += shown.HiddenBytes // the masked text lacks the hidden values

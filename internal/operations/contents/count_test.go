@@ -17,7 +17,7 @@ import (
 
 // countedDriver has fixed queues, and counts its calls.
 type countedDriver struct {
-	broker.Places
+	broker.FailureQueueNamer
 	queues  map[string][]*broker.Stored
 	errs    map[string]error
 	facts   readcost.Facts
@@ -164,7 +164,7 @@ func TestReadAhead_reads_several_queues_at_once_and_each_once(t *testing.T) {
 			if err != nil || depth.Messages != i || depth.Cost(t.Context(), readcost.AnyQueue).Level != readcost.Harmless {
 				t.Fatalf("%+v, %v", depth, err)
 			}
-			options := triage.ListOptions{Look: 100, Window: triage.WindowOf(depth.Depth)}
+			options := triage.ListOptions{ScanLimit: 100, Window: triage.WindowOf(depth.Depth)}
 			if o, err := triage.List(t.Context(), ahead, triage.Place{Queue: q.Name}, options, func(*broker.Stored) error { return nil }); err != nil || o.Moved != i {
 				t.Errorf("%s: %+v, %v", q.Name, o, err)
 			}

@@ -80,7 +80,7 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, inspected r
 	// Ambiguous also lists a message whose id another one shares. Look limits how many messages are read.
 	options := triage.ListOptions{Select: query.Select, Window: triage.WindowOf(inspected.Depth), Ambiguous: true}
 	if query.Takes == nil {
-		options.Look = maxReadToCount
+		options.ScanLimit = maxReadToCount
 		found.Unread += max(inspected.Messages-maxReadToCount, 0)
 	}
 	outcome, err = triage.List(ctx, h.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {

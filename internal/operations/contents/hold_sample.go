@@ -63,7 +63,7 @@ func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading Hold
 		return last
 	}
 	sample := holdSample{at: time.Now(), depth: q.Messages}
-	options := triage.ListOptions{Look: size, Window: triage.WindowOf(q.Depth)}
+	options := triage.ListOptions{ScanLimit: size, Window: triage.WindowOf(q.Depth)}
 	_, err := triage.List(ctx, c.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
 		sample.read++
 		if !HasFailed(m) {

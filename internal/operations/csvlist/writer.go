@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 )
 
-// IncompletePrefix begins the last row of a file that lacks something.
-const IncompletePrefix = "INCOMPLETE: "
+// incompletePrefix begins the last row of a file that lacks something.
+const incompletePrefix = "INCOMPLETE: "
 
 // byteOrderMark keeps Excel from reading UTF-8 in a local code page.
 const byteOrderMark = "\ufeff"
@@ -79,7 +79,7 @@ func (w *Writer) Close() error {
 	w.scope.AddGap(w.lastingGaps...)
 	if w.Gaps() != "" {
 		last := make([]string, max(w.columns, 1))
-		last[0] = IncompletePrefix + w.Gaps()
+		last[0] = incompletePrefix + w.Gaps()
 		_ = w.write(last) // Flush reports it
 	}
 	return w.out.Flush()

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
-// BaselineDays is for how many days [NewBaseline] accepts a finding.
-const BaselineDays = 90
+// baselineDays is for how many days [NewBaseline] accepts a finding.
+const baselineDays = 90
 
 const baselineVersion = 1
 
@@ -179,7 +179,7 @@ func NewBaseline(r Report, now time.Time) Baseline {
 		}
 	}
 	y, m, d := now.UTC().Date()
-	until := Day{time.Date(y, m, d+BaselineDays, 0, 0, 0, 0, time.UTC)}
+	until := Day{time.Date(y, m, d+baselineDays, 0, 0, 0, 0, time.UTC)}
 	for _, f := range r.Findings {
 		b.Accepted = append(b.Accepted, Acceptance{ID: f.ID, Subject: quotePattern(f.Subject), Expires: until})
 	}

@@ -199,7 +199,7 @@ var destinationRemedies = map[string]string{
 // may be full for a moment, or be about to get its binding.
 func mayBeTransient(w store.Waiting, now time.Time) bool {
 	const grace = time.Minute
-	affectsOnlySomeRows := store.Class(w.State).OfSome()
+	affectsOnlySomeRows := store.Class(w.State).AffectsOnlySome()
 	canEndByItself := w.State == "blocked" || affectsOnlySomeRows
 	return canEndByItself && now.Sub(w.Since) < grace
 }

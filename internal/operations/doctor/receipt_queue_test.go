@@ -9,7 +9,7 @@ import (
 
 func TestReceiptQueueAndDrainMarkAreNotFaults(t *testing.T) {
 	for consumers := range int64(2) {
-		f, name := healthyFacts(), topology.Namespace("holdfast").Box("failures")
+		f, name := healthyFacts(), topology.Namespace("holdfast").ReceiptQueue("failures")
 		for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 			exchange(s, topology.DrainMark("orders.parked").Name, "fanout", nil)
 			bind(s, "holdfast", name, name)

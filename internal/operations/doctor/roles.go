@@ -34,10 +34,10 @@ const (
 	RoleRung         = Role(topology.PlaceRung)     // a delay queue, in which copies wait for a retry
 	RoleHold         = Role(topology.PlaceHold)     // a queue in which copies wait out an outage
 	RoleParked       = Role(topology.PlaceParked)   // a queue in which copies wait for a person
-	RoleStrays       = Role(topology.PlaceStrays)   // the queue of copies that could not return to their work queue
+	RoleStrays       = Role(topology.PlaceUnrouted) // the queue of copies that could not return to their work queue
 	RoleReturn       = Role(topology.PlaceReturn)   // an exchange through which copies return to their work queue
 	RoleReplay       = Role(topology.PlaceReplay)   // an exchange through which a person replays messages
-	RoleBox          = Role(topology.PlaceBox)      // a queue of consumers' reports on replayed messages
+	RoleBox          = Role(topology.PlaceReceipts) // a queue of consumers' reports on replayed messages
 	RoleRoot         = Role(topology.PlaceExchange) // the exchange to which copies are published
 )
 

@@ -153,7 +153,7 @@ func mayBrowse(ctx context.Context, q readcost.Queue, isParkedQueue bool) bool {
 
 // parkedQueue returns the queue in which a Holdfast consumer of t keeps its failed messages for a person, or "".
 func parkedQueue(driver queues.Counter, t *target) (parked string) {
-	if places, can := driver.(broker.Places); can {
+	if places, can := driver.(broker.FailureQueueNamer); can {
 		parked, _ = places.ParkedPlace(t.Name)
 	}
 	return parked

@@ -28,7 +28,7 @@ func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queue
 // That is so if from is the group's parked queue although the group does not use Holdfast, because then a person has
 // parked them. The caller should rehearse the replay, so that the warning comes before a person confirms.
 func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
-	places, hasPlaces := c.Driver.(broker.Places)
+	places, hasPlaces := c.Driver.(broker.FailureQueueNamer)
 	_, parksByHand := c.Driver.(queues.SuspectFinder)
 	isGroup := strings.Contains(queue, "/") // TOPIC/GROUP
 	if !parksByHand || !hasPlaces || !isGroup {

@@ -81,7 +81,7 @@ type Parker struct {
 
 type driver interface {
 	queues.SuspectFinder
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // Supports reports whether a broker's driver can park by hand.

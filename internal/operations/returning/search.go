@@ -238,7 +238,7 @@ func (s *search) whyNotToBrowse(source *Source, cost readcost.Cost) string {
 func (s *search) browse(ctx context.Context, source *Source, state, name string, depth broker.Depth) error {
 	view := &maskedView{Sifter: source.Driver, query: &s.query, brokerName: source.Broker}
 	view.secrets = secretnames.Widen(ctx, s.secrets, source.Driver)
-	options := triage.ListOptions{Select: triage.Selection{Filter: s.messageFilter, ByTopic: true}, Look: maxRead, Window: triage.WindowOf(depth)}
+	options := triage.ListOptions{Select: triage.Selection{Filter: s.messageFilter, ByTopic: true}, ScanLimit: maxRead, Window: triage.WindowOf(depth)}
 	outcome, err := triage.List(ctx, view, triage.Place{Queue: name}, options, func(m *broker.Stored) error {
 		s.add(Match{
 			State: state, Broker: source.Broker, Queue: source.Queue, Place: name,

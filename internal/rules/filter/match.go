@@ -62,8 +62,8 @@ func EvalAll(parts []*Node, test func(*Node) Result) Result {
 	return r
 }
 
-// ErrUndated is why a condition on the age cannot judge a message.
-var ErrUndated = errors.New("no time of failure is recorded")
+// errUndated is why a condition on the age cannot judge a message.
+var errUndated = errors.New("no time of failure is recorded")
 
 // Message is what a filter sees of a message. Its functions are called only if a condition needs them.
 type Message struct {
@@ -101,7 +101,7 @@ func (m *Message) Test(c *Node) Result {
 	case !c.Is("since", "before"):
 		return If(m.Field(c))
 	case m.FailedAt.IsZero():
-		return m.noteUnknown(ErrUndated)
+		return m.noteUnknown(errUndated)
 	case c.Is("before"):
 		return If(m.FailedAt.Before(c.Time))
 	}

@@ -22,7 +22,7 @@ import (
 
 // The limits of a filter.
 const (
-	MaxBytes     = 64 << 10
+	maxBytes     = 64 << 10
 	MaxWildcards = 64
 	MaxWords     = 64
 	maxDepth     = 32
@@ -47,8 +47,8 @@ type parser struct {
 
 // Parse reads a filter. The result is of the kind [All], and its children are the parts. Ages count back from now.
 func Parse(text string, now time.Time) (*Node, error) {
-	if len(text) > MaxBytes {
-		return nil, fmt.Errorf("a filter has at most %d bytes", MaxBytes)
+	if len(text) > maxBytes {
+		return nil, fmt.Errorf("a filter has at most %d bytes", maxBytes)
 	}
 	p := &parser{text: text, now: now}
 	root, err := p.all()

@@ -53,7 +53,7 @@ func DeliveryLimit(q *management.Queue, brokerDefault optional.Count) optional.C
 // resets their count. In between, a message must survive a consumer's crash and one more read.
 func TooLowForHold(q *management.Queue) string {
 	const lowestSafeLimit = 2
-	source, _ := topology.KeptFor(q.Name) // the queue whose messages q keeps, by its name
+	source, _ := topology.SourceOf(q.Name) // the queue whose messages q keeps, by its name
 	isHoldQueue := q.Name == topology.Hold(source)
 	limit, has := q.Effective.Number(deliveryLimitKey)
 	isTooLow := has && limit >= 0 && limit < lowestSafeLimit

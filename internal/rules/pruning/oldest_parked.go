@@ -21,7 +21,7 @@ import (
 // Broker is a broker whose parked messages can be listed.
 type Broker interface {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // OldestParked returns a function for inbox.Retention, which says when the oldest parked message of these source queues

@@ -16,7 +16,7 @@ var ErrNoList = errors.New("this broker cannot list its queues")
 // [broker.FailureQueueFinder] and [broker.Surveyor].
 type Driver interface {
 	broker.Sifter
-	broker.Places
+	broker.FailureQueueNamer
 }
 
 // Catalog finds the queues of one broker in which failed messages wait. Those are Holdfast's own queues, and the

@@ -220,7 +220,7 @@ func (c *Catalog) addHold(ctx context.Context, l *Listing, source string) {
 }
 
 // ParkedSource returns the work queue whose parked queue has this name, such as orders for orders.parked, or "".
-func ParkedSource(names broker.Places, queue string) string {
+func ParkedSource(names broker.FailureQueueNamer, queue string) string {
 	if at := strings.LastIndexAny(queue, "._-"); at > 0 { // drivers join the suffix with different characters
 		if parked, _ := names.ParkedPlace(queue[:at]); parked == queue {
 			return queue[:at]

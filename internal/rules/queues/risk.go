@@ -14,7 +14,7 @@ const (
 	Info   Level = iota // routine: it may be listed with a move's details, but is no reason for a warning
 	Note                // a warning
 	Ask                 // the move needs a confirmation, or --yes
-	Refuse              // the move is refused, unless a person accepts this very risk; see [Acceptable]
+	Refuse              // the move is refused, unless a person accepts this very risk; see [acceptableCodes]
 )
 
 // Code names a kind of risk. People type these words, and the failure store keeps them. The texts in risk_text.go say
@@ -60,12 +60,12 @@ const (
 	InferredFailure Code = "inferred-failure"
 )
 
-// Acceptable lists the refusals that a person can override, as with the flag --accept-risk.
-func Acceptable() []Code {
+// acceptableCodes lists the refusals that a person can override, as with the flag --accept-risk.
+func acceptableCodes() []Code {
 	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
 
-// AcceptableOfMessage lists the [Acceptable] risks that refuse single messages, while the rest of the move goes on. The
+// AcceptableOfMessage lists the [acceptableCodes] risks that refuse single messages, while the rest of the move goes on. The
 // console's form shows a box for each, but only for dead letters. If a message that Holdfast has parked can have the
 // risk too, also add it to draftPage.MessageRisks there.
 func AcceptableOfMessage() []Code {
@@ -73,13 +73,13 @@ func AcceptableOfMessage() []Code {
 }
 
 // Acceptable reports whether a person can accept the risk.
-func (c Code) Acceptable() bool { return slices.Contains(Acceptable(), c) }
+func (c Code) Acceptable() bool { return slices.Contains(acceptableCodes(), c) }
 
 // ParseCodes reads the codes of risks that a person accepts.
 func ParseCodes(words []string) (codes []Code, err error) {
 	for _, word := range words {
 		if !Code(word).Acceptable() {
-			return nil, fmt.Errorf("the risks that you can accept are %s, not %.60q", Acceptable(), word)
+			return nil, fmt.Errorf("the risks that you can accept are %s, not %.60q", acceptableCodes(), word)
 		}
 		codes = append(codes, Code(word))
 	}

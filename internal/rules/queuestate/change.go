@@ -65,8 +65,8 @@ func (c Change) Check() error {
 		return fmt.Errorf("the rate must be %v to %d messages a second, or 0 for no limit", minRate, maxRate)
 	}
 	for _, state := range c.States {
-		if !slices.Contains(Mutable(), state) { // the states that can be muted
-			return fmt.Errorf("you can mute %s", textfmt.Or(Mutable()))
+		if !slices.Contains(mutableStates(), state) { // the states that can be muted
+			return fmt.Errorf("you can mute %s", textfmt.Or(mutableStates()))
 		}
 	}
 	return c.checkDuration()
@@ -85,8 +85,8 @@ func (c Change) checkDuration() error {
 	return nil
 }
 
-// PassBrakeWarning says what passing the brake can lose.
-const PassBrakeWarning = "failing messages are now parked, however many they are. Those that match the consumer's sensitive keys are discarded instead"
+// passBrakeWarning says what passing the brake can lose.
+const passBrakeWarning = "failing messages are now parked, however many they are. Those that match the consumer's sensitive keys are discarded instead"
 
 // RiskError refuses a pause during which the broker may delete messages.
 type RiskError struct{ Risks []queues.Risk }
@@ -106,7 +106,7 @@ func (e *RiskError) Error() string {
 func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 	switch {
 	case c.Action == PassBrake && c.For > 0:
-		return []string{PassBrakeWarning}, nil
+		return []string{passBrakeWarning}, nil
 	case c.Action == Accept && q.suggestedLimit() == 0:
 		return nil, errors.New("there is no wait to accept: the queue has not passed its limit. Set its max wait instead")
 	case c.Action == Pause:

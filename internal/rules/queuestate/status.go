@@ -41,8 +41,8 @@ func (s State) Well() bool { return s == Flowing || s == Idle }
 // Label is the state for people.
 func (s State) Label() string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// Mutable returns the states whose alarms a person may mute, because they are normal for some services.
-func Mutable() []State { return []State{NoConsumer, Stuck, FallingBehind} }
+// mutableStates returns the states whose alarms a person may mute, because they are normal for some services.
+func mutableStates() []State { return []State{NoConsumer, Stuck, FallingBehind} }
 
 // Status is a queue as people see it, in the console, the commands and the JSON API. A count is -1 if it is not known.
 type Status struct {

@@ -28,16 +28,16 @@ var drainCases = []testCase{
 	{name: "a_missing_queue_is_said_so", run: drainMissing, requires: drains},
 	{name: "the_mark_stays_until_it_is_removed", run: drainMarks, requires: drains},
 
-	// The rest are in drain_replay.go. A courier publishes stored messages, to replay them or to return them to their
+	// The rest are in drain_replay.go. A copy publisher publishes stored messages, to replay them or to return them to their
 	// parked queue. A receipt is a consumer's report on a replayed message, and waits in a queue that is called a box.
-	{name: "a_courier_sends_what_a_sift_copies", run: courierCopies, requires: drains},
-	{name: "a_courier_keeps_the_order_and_passes_a_missing_queue", run: courierOrder, requires: drains},
-	{name: "a_courier_replies", run: courierReplies, requires: drains, needs: all(replies)},
-	{name: "a_closed_courier_has_reported_each_copy", run: courierCloses, requires: drains},
+	{name: "a_copy_publisher_sends_what_a_sift_copies", run: copyPublisherCopies, requires: drains},
+	{name: "a_copy_publisher_keeps_the_order_and_passes_a_missing_queue", run: copyPublisherOrder, requires: drains},
+	{name: "a_copy_publisher_replies", run: copyPublisherReplies, requires: drains, needs: all(replies)},
+	{name: "a_closed_copy_publisher_has_reported_each_copy", run: copyPublisherCloses, requires: drains},
 	{name: "a_returned_message_is_the_same", run: returnParked, requires: drains},
 	{name: "a_returned_invalid_capture_stays_invalid", run: returnInvalid, requires: drains},
 	{name: "a_returned_dead_letter_keeps_its_origin", run: returnDead, requires: drainsDead},
-	{name: "the_largest_messages_go_all_the_way", run: courierLargest, requires: drains, serial: true, heavy: true},
+	{name: "the_largest_messages_go_all_the_way", run: copyPublisherLargest, requires: drains, serial: true, heavy: true},
 	{name: "receipts_wait_in_their_box_and_tell_each_fate", run: receiptsWait, requires: collects},
 	{name: "a_forged_box_harms_nobody", run: receiptsForged, requires: collects},
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file has the cases of [drainCases] in which messages leave the failure store again. A [broker.Courier] publishes
+// This file has the cases of [drainCases] in which messages leave the failure store again. A [broker.CopyPublisher] publishes
 // their copies: Send replays one, and Return puts it back into the queue from which it was drained. A consumer reports
 // the outcome of a replay in a receipt ([broker.News]), which waits in a receipt queue, called a box. The capture is a
 // message's failure headers, and Action.Stamp has the headers that a replay adds.
@@ -25,16 +25,16 @@ import (
 // Of the helpers, fillParked(n) parks n messages and returns the parked queue's name. parkNext parks the message that
 // was just published, and returns it as a scan shows it, with that name in its field Queue.
 
-func (s *fixture) courier() broker.Courier {
+func (s *fixture) copyPublisher() broker.CopyPublisher {
 	s.Helper()
-	c, err := s.drainer().OpenCourier(s.ctx())
+	c, err := s.drainer().OpenCopyPublisher(s.ctx())
 	s.must(err)
 	s.Cleanup(c.Close)
 	return c
 }
 
 // sendCopy sends a copy of m, as if m had been in a database. It returns the channel that gets the outcome.
-func (s *fixture) sendCopy(c broker.Courier, m *broker.Stored, a broker.Action) <-chan error {
+func (s *fixture) sendCopy(c broker.CopyPublisher, m *broker.Stored, a broker.Action) <-chan error {
 	outcome := make(chan error, 2) // a faulty driver may call back twice, and must not block then
 	c.Send(s.storedCopy(m), a, func(err error) { outcome <- err })
 	return outcome
@@ -49,10 +49,10 @@ func (s *fixture) replayOf(m *broker.Stored) broker.Action {
 	}
 }
 
-// courierCopies replays one parked message twice: by a scan of its queue, and by a courier. The two copies must be
+// copyPublisherCopies replays one parked message twice: by a scan of its queue, and by a copy publisher. The two copies must be
 // alike. Both are parked and drained again, because only that shows their expiration and Stored.Native, the broker's
-// own properties. Finally it checks that a courier sends an operator's edits.
-func courierCopies(s *fixture) {
+// own properties. Finally it checks that a copy publisher sends an operator's edits.
+func copyPublisherCopies(s *fixture) {
 	if s.env.PublishKeyed != nil { // an ordering key is one of the things that Stored.Native carries
 		s.env.PublishKeyed(s.T, s.queue, "key", s.fullMessage())
 	} else {
@@ -77,7 +77,7 @@ func courierCopies(s *fixture) {
 		return again
 	}
 	scanned := replayAndRead(func(a broker.Action) { s.moveParked(func(*broker.Stored) broker.Action { return a }) })
-	sent := replayAndRead(func(a broker.Action) { s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, a))) })
+	sent := replayAndRead(func(a broker.Action) { s.must(s.awaitOutcome(s.sendCopy(s.copyPublisher(), m, a))) })
 	s.wantAlike("sent", sent, scanned)
 	if !maps.Equal(sent.Native, scanned.Native) {
 		s.Errorf("native %v, not %v", sent.Native, scanned.Native)
@@ -85,7 +85,7 @@ func courierCopies(s *fixture) {
 
 	m.Message.Body = []byte("edited")
 	m.Message.Headers["text"] = "edited"
-	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, s.replayOf(m))))
+	s.must(s.awaitOutcome(s.sendCopy(s.copyPublisher(), m, s.replayOf(m))))
 	d := s.receive(session)
 	if got := d.Message(); string(got.Body) != "edited" || got.Headers["text"] != "edited" {
 		s.Errorf("the edited copy is %.40q, with %v", got.Body, got.Headers)
@@ -93,11 +93,11 @@ func courierCopies(s *fixture) {
 	s.mustSettle(d, doneSettlement)
 }
 
-// courierOrder checks that copies arrive in order, and that one for a missing queue fails alone.
-func courierOrder(s *fixture) {
+// copyPublisherOrder checks that copies arrive in order, and that one for a missing queue fails alone.
+func copyPublisherOrder(s *fixture) {
 	const n = 10         // no more, since a scan of an SQS FIFO queue shows only ten messages of a group
 	const unroutable = 5 // the index of the copy for the missing queue
-	list, c := s.drain(s.fillParked(n), n, smallBatch, nil), s.courier()
+	list, c := s.drain(s.fillParked(n), n, smallBatch, nil), s.copyPublisher()
 	var outcomes []<-chan error
 	for i, m := range list {
 		a := s.replayOf(m)
@@ -116,20 +116,20 @@ func courierOrder(s *fixture) {
 	s.wantBodies(s.queue, slices.Delete(bodiesOf(list), unroutable, unroutable+1)...)
 }
 
-// courierReplies checks that a courier can answer a parked request.
-func courierReplies(s *fixture) {
+// copyPublisherReplies checks that a copy publisher can answer a parked request.
+func copyPublisherReplies(s *fixture) {
 	address := s.request("a") // publishes a request, and returns the queue of its ReplyTo
 	m := s.drain(s.parkNext().Queue, 1, smallBatch, nil)[0]
-	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, broker.Action{Verb: broker.VerbReply, Reply: &broker.Reply{Body: []byte("re: a")}})))
+	s.must(s.awaitOutcome(s.sendCopy(s.copyPublisher(), m, broker.Action{Verb: broker.VerbReply, Reply: &broker.Reply{Body: []byte("re: a")}})))
 	s.wantReply(address, "a") // "re: a", with the request's correlation id
 }
 
-// courierCloses checks that each copy has exactly one outcome when Close returns, and that it is true: a confirmed copy
+// copyPublisherCloses checks that each copy has exactly one outcome when Close returns, and that it is true: a confirmed copy
 // has arrived, one with ErrUnknown may have, and any other has not. A later Send must fail with an error that concerns
-// the whole courier, and not only that message (broker.OfOne).
-func courierCloses(s *fixture) {
+// the whole copy publisher, and not only that message (broker.ConcernsOneMessage).
+func copyPublisherCloses(s *fixture) {
 	const n = 8
-	list, c := s.drain(s.fillParked(n), n, smallBatch, nil), s.courier()
+	list, c := s.drain(s.fillParked(n), n, smallBatch, nil), s.copyPublisher()
 	var outcomes []<-chan error
 	for _, m := range list {
 		outcomes = append(outcomes, s.sendCopy(c, m, s.replayOf(m)))
@@ -146,8 +146,8 @@ func courierCloses(s *fixture) {
 			unknown++
 		}
 	}
-	if err := s.awaitOutcome(s.sendCopy(c, list[0], s.replayOf(list[0]))); err == nil || broker.OfOne(err) {
-		s.Errorf("a closed courier says %v", err)
+	if err := s.awaitOutcome(s.sendCopy(c, list[0], s.replayOf(list[0]))); err == nil || broker.ConcernsOneMessage(err) {
+		s.Errorf("a closed copy publisher says %v", err)
 	}
 	s.eventually("the confirmed copies are there", func() bool { return s.depth(s.queue) >= confirmed })
 	if got := s.depth(s.queue); got > confirmed+unknown {
@@ -155,14 +155,14 @@ func courierCloses(s *fixture) {
 	}
 }
 
-// roundTrip drains the only message of queue, puts it back with Courier.Return, and returns what a scan then shows.
+// roundTrip drains the only message of queue, puts it back with CopyPublisher.Return, and returns what a scan then shows.
 // Return takes an arbitrary text, the mark, which the copy must have in its HeaderImported.
 func (s *fixture) roundTrip(queue string) *broker.Stored {
 	s.Helper()
 	m := s.drain(queue, 1, smallBatch, nil)[0]
 	mark := newID("mark")
 	outcome := make(chan error, 2) // as in sendCopy
-	s.courier().Return(s.storedCopy(m), mark, func(err error) { outcome <- err })
+	s.copyPublisher().Return(s.storedCopy(m), mark, func(err error) { outcome <- err })
 	s.must(s.awaitOutcome(outcome))
 	back := s.awaitOneIn(queue)
 	if got := back.Message.Headers[broker.HeaderImported]; got != mark && !s.hasMaxBody(m) {
@@ -227,8 +227,8 @@ func returnDead(s *fixture) {
 	}
 }
 
-// courierLargest checks that the largest body and the largest headers survive parking, a round trip and a replay.
-func courierLargest(s *fixture) {
+// copyPublisherLargest checks that the largest body and the largest headers survive parking, a round trip and a replay.
+func copyPublisherLargest(s *fixture) {
 	size := cmp.Or(s.env.LargestBody, 1<<20) // 1 MiB if the broker has no limit
 	largest := []*broker.Message{{Body: bytes.Repeat([]byte("x"), size)}}
 	for _, headers := range s.env.LargestHeaders {
@@ -243,7 +243,7 @@ func courierLargest(s *fixture) {
 		if m.Message.Origin != shown.Message.Origin || (m.Capture == nil) != (shown.Capture == nil) {
 			s.Errorf("it is from %+v with the capture %+v, not from %+v with %+v", m.Message.Origin, m.Capture, shown.Message.Origin, shown.Capture)
 		}
-		s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, s.replayOf(m))))
+		s.must(s.awaitOutcome(s.sendCopy(s.copyPublisher(), m, s.replayOf(m))))
 		session := s.consumeWithPrefetch(s.client, 1)
 		d := s.receive(session)
 		if !bytes.Equal(d.Message().Body, published.Body) {
@@ -300,7 +300,7 @@ func receiptsWait(s *fixture) {
 	a.Stamp[broker.HeaderReceipt] = receiptQueue
 	// On the side, check that the store's flag for a possible duplicate (its "mark") survives all the copies below.
 	a.Stamp[broker.HeaderRepeat] = "1"
-	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, a)))
+	s.must(s.awaitOutcome(s.sendCopy(s.copyPublisher(), m, a)))
 	// The copy is held once, retried once, and then parked, as far as the driver can.
 	consumer := s.startConsumer(s.client, func(_ context.Context, m *holdfast.Message) error {
 		switch {

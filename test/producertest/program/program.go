@@ -269,12 +269,12 @@ func (p *program) drainAndReplay() {
 	if m == nil {
 		p.Fatalf("nothing was drained: %v", err)
 	}
-	courier, err := p.broker.OpenCourier(p.ctx)
+	copyPublisher, err := p.broker.OpenCopyPublisher(p.ctx)
 	p.must(err)
-	defer courier.Close()
+	defer copyPublisher.Close()
 	sent := make(chan error, 1)
 	replay := broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: p.queue, Key: m.Message.Origin.Key}, Fresh: true}
-	courier.Send(m, replay, func(err error) { sent <- err })
+	copyPublisher.Send(m, replay, func(err error) { sent <- err })
 	p.must(<-sent)
 }
 

@@ -137,7 +137,7 @@ func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 	needsRecord := read.mayBeWorkQueue && !isStored
 	options := triage.ListOptions{
 		Select: s.req.selection, Window: triage.WindowOf(read.depth),
-		Look:      s.req.limit, // How many messages to examine, whether or not they match.
+		ScanLimit: s.req.limit, // How many messages to examine, whether or not they match.
 		Ambiguous: true,        // List all messages that have a selected id, and not just the first.
 	}
 	read.outcome, err = triage.List(ctx, s.session.Broker, read.Place, options, func(m *broker.Stored) error {

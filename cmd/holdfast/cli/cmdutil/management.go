@@ -14,7 +14,7 @@ import (
 // Timeouts for RabbitMQ's management API.
 const (
 	GuessedAPITimeout    = 3 * time.Second  // its address is derived from the broker's, so it may not be there
-	ConfiguredAPITimeout = 30 * time.Second // the user has named it
+	configuredAPITimeout = 30 * time.Second // the user has named it
 )
 
 // ManagementFlags name RabbitMQ's management API and the virtual hosts to read.

@@ -25,7 +25,7 @@ func (r *Runtime) RemovalWarnings(ctx context.Context, f *ManagementFlags, queue
 	}
 	timeout := GuessedAPITimeout
 	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
-		timeout = ConfiguredAPITimeout
+		timeout = configuredAPITimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

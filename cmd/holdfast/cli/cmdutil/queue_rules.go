@@ -29,7 +29,7 @@ func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc 
 	}
 	api := app.ManagementAPI{Timeout: GuessedAPITimeout}
 	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
-		api = app.ManagementAPI{Timeout: ConfiguredAPITimeout, Named: true}
+		api = app.ManagementAPI{Timeout: configuredAPITimeout, Named: true}
 	}
 	var err error
 	if api.URL, api.VHost, err = f.Address(r, brokerURL); err != nil {

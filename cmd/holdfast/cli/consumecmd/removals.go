@@ -18,7 +18,7 @@ const (
 	deletingPolicyUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
 )
 
-func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (queues []string) {
+func (c *consumeConfig) parkedAndHoldQueues(b broker.FailureQueueNamer) (queues []string) {
 	for _, q := range c.queues {
 		parked, _ := b.ParkedPlace(q.name)
 		queues = append(queues, parked, b.HoldPlace(q.name))

@@ -85,7 +85,7 @@ func (f *provisionFlags) needs(queues []string) (all []broker.Needs, err error) 
 	if slices.ContainsFunc(roles, isStore) {
 		f.receiptQueue = cmp.Or(f.receiptQueue, defaultReceiptQueue)
 	}
-	if err := broker.CheckBox(cmp.Or(f.receiptQueue, defaultReceiptQueue)); err != nil { // validates the name
+	if err := broker.CheckReceiptQueue(cmp.Or(f.receiptQueue, defaultReceiptQueue)); err != nil { // validates the name
 		return nil, cmdutil.AsUsage(err)
 	}
 	for _, text := range roles {

@@ -126,7 +126,7 @@ func countAndImport(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, 
 		}
 	}
 	progress := r.NewProgress("imported", expected.Moved)
-	options.Told = func(i triage.Imported) { progress.Update(triage.Outcome{Moved: i.Moved}) }
+	options.Progress = func(i triage.Imported) { progress.Update(triage.Outcome{Moved: i.Moved}) }
 	options.Bad = func(lineNumber int, err error) {
 		progress.Clear()
 		r.Warnf("line %d: %s", lineNumber, cmdutil.RefusalsInFlagTerms(err.Error()))

@@ -54,7 +54,7 @@ func watchReplay(ctx context.Context, session *queuesession.Session, options *tr
 }
 
 // watchFailureQueues records where copies that were replayed from place to queue may end up if they fail again.
-func (w *replayWatcher) watchFailureQueues(ctx context.Context, b broker.Places, place triage.Place, queue string) {
+func (w *replayWatcher) watchFailureQueues(ctx context.Context, b broker.FailureQueueNamer, place triage.Place, queue string) {
 	if w.wait > 0 {
 		w.delays.add(ctx, queue)
 	}
@@ -74,7 +74,7 @@ func (w *replayWatcher) watchFailureQueues(ctx context.Context, b broker.Places,
 
 // watchParkedQueue records the parked queue of queue, to which copies of held messages go if they fail again. It does
 // nothing if queue is empty.
-func (w *replayWatcher) watchParkedQueue(b broker.Places, queue string) {
+func (w *replayWatcher) watchParkedQueue(b broker.FailureQueueNamer, queue string) {
 	if parked, _ := b.ParkedPlace(queue); queue != "" && !slices.Contains(w.failureQueues, parked) {
 		w.failureQueues = append(w.failureQueues, parked)
 	}

@@ -38,7 +38,7 @@ func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
 		Destination: d.Destination, State: string(d.State), Since: optionalTime(d.Since), Waiting: d.Waiting.Rows,
 		Error: errorText(d.Err),
 	}
-	refusesSomeRows := store.Class(d.Waiting.State).OfSome()
+	refusesSomeRows := store.Class(d.Waiting.State).AffectsOnlySome()
 	if refusesSomeRows {
 		h.State = d.Waiting.State
 		h.Since = optionalTime(d.Waiting.Since)

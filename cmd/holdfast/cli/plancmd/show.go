@@ -125,7 +125,7 @@ func (v *View) printTargets(out *render.Details, withCounts bool) {
 			text += " (" + textfmt.Number(t.Count) + ")"
 		}
 		poll := t.Seen // serve's last poll of the queue. Consumers is -1 if the broker does not say
-		isCurrent := v.Plan.Sighted(t, &v.Snapshot.Status)
+		isCurrent := v.Plan.Observed(t, &v.Snapshot.Status)
 		hasSucceeded := poll.Trouble == ""
 		if isCurrent && hasSucceeded && poll.Consumers >= 0 {
 			text += fmt.Sprintf(": %s, a backlog of %d", textfmt.Count(poll.Consumers, "consumer"), poll.Ready)

@@ -89,10 +89,10 @@ func (s Summarizer) addSample(ctx context.Context, summary *Summary, q queues.Fa
 	}
 	place := placeInQueue(q, summary.Queue, s.Queues.Named.matchTopics)
 	// Look is how many messages to read. Ambiguous includes those that have the id of an earlier one.
-	options := triage.ListOptions{Look: sampleSize, Window: triage.WindowOf(inspected.Depth), Ambiguous: true}
+	options := triage.ListOptions{ScanLimit: sampleSize, Window: triage.WindowOf(inspected.Depth), Ambiguous: true}
 	isSharedByGroups := count.AtMost && q.Role == queues.RoleDead && resolve.HasTopics(s.Driver)
 	if isSharedByGroups { // Only the messages themselves say how many belong to each group.
-		options.Look = sharedSampleSize
+		options.ScanLimit = sharedSampleSize
 	}
 	read := sample{origins: Origins{}, sizes: map[string]int{}, examples: map[string]SummaryError{}}
 	outcome, err := triage.List(ctx, s.Driver, place, options, func(m *broker.Stored) error {

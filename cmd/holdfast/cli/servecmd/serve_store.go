@@ -70,7 +70,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 	serverError := func() error { return s.current.Load().Trouble() }
 	closeDatabases := watchDatabases(r, metrics, service.Config.OutboxDatabase(), service.Config.Store, serverError)
 	defer closeDatabases()
-	metrics.WatchServer(func() telemetry.ServerLook { return s.current.Load().Metrics(s.reloadFailed.Load()) })
+	metrics.WatchServer(func() telemetry.ServerSnapshot { return s.current.Load().Metrics(s.reloadFailed.Load()) })
 	var pages http.Handler
 	if first.pages != nil {
 		pages = http.HandlerFunc(s.servePage)

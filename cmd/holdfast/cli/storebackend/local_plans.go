@@ -104,5 +104,5 @@ func (ps localPlans) FinishDiscard(ctx context.Context, id int64) error {
 	if err != nil {
 		return err
 	}
-	return server.Carry(ctx, id)
+	return server.RunPlan(ctx, id)
 }

@@ -22,7 +22,7 @@ func (s *Session) Export(ctx context.Context, request failures.Request, file, wh
 		err = s.ExportNumbers(ctx, request.Filter, numbers, file, why)
 	}
 	if err == nil && file != "" {
-		s.EmitIfJSON(WithUnchecked(map[string]any{"type": "result", "verb": "exported", "moved": len(numbers)}, unchecked))
+		s.EmitIfJSON(withUnchecked(map[string]any{"type": "result", "verb": "exported", "moved": len(numbers)}, unchecked))
 	}
 	return err
 }

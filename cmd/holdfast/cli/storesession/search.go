@@ -27,8 +27,8 @@ func (s *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit in
 	return numbers, notChecked, err
 }
 
-// WithUnchecked adds to a JSON result the messages that a filter could not check, if there are any.
-func WithUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
+// withUnchecked adds to a JSON result the messages that a filter could not check, if there are any.
+func withUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
 	if u.Count > 0 {
 		result["unchecked"] = u
 	}

@@ -38,7 +38,7 @@ func newRabbitSandbox(rawURL, name string) (sandbox, error) {
 func (r rabbitSandbox) queue() string                            { return string(r.ns) + ".work" }
 func (r rabbitSandbox) parkedQueue() string                      { return r.ns.Parked(r.queue(), false) } // false: not shared
 func (r rabbitSandbox) rejectingQueue() string                   { return string(r.ns) + ".full" }
-func (r rabbitSandbox) unroutedQueue() string                    { return r.ns.Strays() }
+func (r rabbitSandbox) unroutedQueue() string                    { return r.ns.Unrouted() }
 func (r rabbitSandbox) publishTarget() (destination, key string) { return string(r.ns) + ".in", "work" }
 func (r rabbitSandbox) forgetsDeliveries() bool                  { return false }
 
@@ -138,7 +138,7 @@ func (r rabbitSandbox) remove(ctx context.Context, receiptQueueID string) error 
 	// serve declares two more exchanges: one for replays, and one as a flag that it empties the parked queue.
 	exchanges := []string{exchange, r.ns.Replay(r.queue()), topology.DrainMark(r.parkedQueue()).Name}
 	if receiptQueueID != "" {
-		queues = append(queues, r.ns.Box(receiptQueueID)) // the receipt queue
+		queues = append(queues, r.ns.ReceiptQueue(receiptQueueID)) // the receipt queue
 	}
 	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: retryPolicy.Ladder, Hold: true})
 	for _, q := range declared.Queues {

@@ -59,7 +59,7 @@ func (r *run) openStoreServer(ctx context.Context) error {
 	if err := s.store.Migrate(ctx); err != nil {
 		return err
 	}
-	if s.receiptQueueID, err = s.store.Box(ctx); err != nil { // the store calls its receipt queue a box
+	if s.receiptQueueID, err = s.store.ReceiptQueue(ctx); err != nil { // the store calls its receipt queue a box
 		return err
 	}
 	r.storeServer = s

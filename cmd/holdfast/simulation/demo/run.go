@@ -75,7 +75,7 @@ func (d *Demo) awaitZero(ctx context.Context, underway func(context.Context) (in
 			stalled := progress.observe(n, d.consumer.Books().Received)
 			if stalled {
 				err := fmt.Errorf("demo: nothing has happened for %v, and %s still under way", stallTimeout, countWithVerb(n, "message"))
-				return errors.Join(err, d.server.Trouble()) // the server's own error, if any, may be the reason
+				return errors.Join(err, d.server.Err()) // the server's own error, if any, may be the reason
 			}
 		}
 	}

@@ -1,15 +1,23 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/scrub"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -264,4 +272,201 @@ func (e *eraser) cleanIndex(ctx context.Context) (err error) {
 		})
 	}
 	return err
+}
+
+// This section finds a value that is to be erased: either in one field of a message, or anywhere in it.
+
+// fieldMatcher finds the messages in which one field has a value, even if the policy hides that field. The field is
+// written as body.PATH or header.NAME.
+type fieldMatcher struct{ field, value string }
+
+func (f fieldMatcher) checkFieldName() error {
+	if !strings.Contains(f.field, ".") || columns.Check(f.field) != nil || f.field != sanitize(f.field, maxLine) {
+		return errorf(ErrInvalid, "name the field as body.PATH or header.NAME, such as body.customer.id")
+	}
+	return nil
+}
+
+func (f fieldMatcher) is(text string) bool {
+	return strings.EqualFold(strings.TrimSpace(text), f.value)
+}
+
+// inMessage reports whether the field has the value. unreadable says why the field, or an item of it, could not be
+// compared.
+func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
+	if wanted, isHeader := strings.CutPrefix(f.field, "header."); isHeader {
+		for name, header := range m.Message.Headers {
+			if strings.EqualFold(name, wanted) && f.is(headerText(header)) {
+				return true, nil
+			}
+		}
+		return false, nil
+	}
+	body := content.Decode(m.Message)
+	tree, unreadable := body.Tree()
+	if tree == nil && len(body.Text) > 0 {
+		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
+	}
+	quotedPath := strings.TrimPrefix(f.field, "body.")
+	path := strings.ReplaceAll(quotedPath, `"`, "")
+	tree.At(path, func(v *content.Value) {
+		switch scalar := v.Scalar(); {
+		case v.Kind == content.Unreadable:
+			unreadable = cmp.Or(unreadable, content.ErrField)
+		case scalar == nil:
+			unreadable = cmp.Or(unreadable, content.ErrObject)
+		default:
+			found = found || slices.ContainsFunc(scalar.Forms(), f.is)
+		}
+	})
+	return found, unreadable
+}
+
+func headerText(header any) string {
+	if raw, ok := header.([]byte); ok {
+		header = string(raw)
+	}
+	return triage.Text(header)
+}
+
+// afterName returns a matcher that finds the value only where it follows the name of its field, as in the filter
+// customer.id=42.
+func (f fieldMatcher) afterName() scrub.Matcher {
+	kind, path, _ := strings.Cut(f.field, ".")
+	return scrub.NewMatcher(`(?:`+kind+`\.)?`+regexp.QuoteMeta(path)+`["'\\ :=!]+`, f.value)
+}
+
+// relatedRows names the groups and plans of the erased messages. An erasure by field replaces the bare value only in
+// these: in other rows, 42 is probably not customer 42.
+type relatedRows struct {
+	groups []string
+	plans  []int64
+}
+
+// findRelated adds to e.related the plans and groups of the messages, and the groups to which those were joined.
+func (e *eraser) findRelated(t *tx) {
+	var id, root string
+	t.Each(`SELECT DISTINCT g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
+		sqlArgs{e.Messages}, sqlArgs{&id, &root}, func() { e.related.groups = append(e.related.groups, id, root) })
+	// The index of items is on -seq.
+	e.related.plans = queryColumn[int64](t, `SELECT DISTINCT plan_id FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
+}
+
+// valueMatcher finds the messages that have a value anywhere.
+type valueMatcher struct{ scrub.Matcher }
+
+// inMessage looks for the value in the body, the errors, the ids and the headers. unreadable says why the answer is not
+// certain: a part of the body could not be decoded, or the value may be only a part of a word.
+func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
+	body := content.Decode(m.Message)
+	entry := triage.NewEntry(m, triage.Detail{})
+	texts := []string{
+		string(body.Text), triage.Failure(m), entry.FirstError, entry.ID, entry.Key,
+		m.Message.ID, m.Message.CorrelationID, m.Message.Type, m.Message.ReplyTo,
+	}
+	// A field of a binary body, such as protobuf, may have a second form that body.Text lacks, so search that too. But
+	// leave out the number that encodes a date or an enum, because day 20800 is not customer 20800.
+	body.BinaryTree().Walk(func(field *content.Value) {
+		if asScalar := field.Own; asScalar != nil { // an object that is also one value, such as an amount of money
+			texts = append(texts, asScalar.Text)
+		} else if field.Encoded != "" && content.ParseNumber(field.Encoded) == nil {
+			texts = append(texts, field.Encoded)
+		}
+	})
+	for _, header := range m.Message.Headers {
+		texts = append(texts, headerText(header))
+	}
+	found = slices.ContainsFunc(texts, v.In)
+	if found && !slices.ContainsFunc(texts, v.CertainlyIn) {
+		return false, errPartOfWord
+	}
+	return found, body.Unread()
+}
+
+// errPartOfWord reports an uncertain match in a language that is written without spaces. There, one name can be the
+// start of another person's: 王伟明 is not 王伟.
+var errPartOfWord = errors.New("the value is within a text without spaces, and may be part of another name: search for it, and erase the right messages by their ids")
+
+// Errors, notes and filters may quote a value that is to be erased. This section scrubs the tables that keep such
+// texts: it replaces the value by ***.
+
+// recordScrubber returns a function that scrubs a column with the JSON of a T. It decodes the record and scrubs its
+// strings, including the keys of maps, so that numbers and the JSON's structure stay intact. Struct fields named ID,
+// Root, Queue or Broker are kept, and so are named string types other than [Filter]. A text that is no such JSON is
+// scrubbed as it is.
+func recordScrubber[T any](t *tx, matcher scrub.Matcher) func(string) string {
+	records := scrub.Records{Matcher: matcher, KeepFields: []string{"ID", "Root", "Queue", "Broker"}, TextType: reflect.TypeFor[Filter]()}
+	return func(text string) string {
+		var record T
+		decoder := json.NewDecoder(strings.NewReader(text))
+		decoder.UseNumber()
+		if !json.Valid([]byte(text)) || decoder.Decode(&record) != nil {
+			return matcher.Scrub(text)
+		}
+		before := t.EncodeRecord(&record)
+		records.Clean(&record)
+		if after := t.EncodeRecord(&record); after != before {
+			return after
+		}
+		return text
+	}
+}
+
+// tableRows are the rows of a table that meet a condition.
+type tableRows struct {
+	table, where string
+	args         sqlArgs
+}
+
+// scrubTexts scrubs each column that may quote the value. In a preview it only counts the texts.
+func (e *eraser) scrubTexts(t *tx) error {
+	// These tables are scrubbed twice, with a matcher each: the rows that are related to the erased messages, and the
+	// other rows. The key of the map is the SQL test that selects them.
+	for sqlTest, matcher := range map[string]scrub.Matcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.inUnrelated} {
+		rows := func(table, related string, args ...any) tableRows {
+			return tableRows{table, "(" + related + ") " + sqlTest, args}
+		}
+		e.scrubColumn(t, rows("{groups}", "id = ANY($1)", e.related.groups), "record", recordScrubber[groupRecord](t, matcher))
+		notes := rows("{settings}", "name = ANY($1)", notesKeys(e.related.groups))
+		// Settings are of many kinds. Condition selects those that are scrubbed with their group.
+		notes.where += " AND " + failuredb.ScrubWithGroup.Condition()
+		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, matcher))
+		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, matcher))
+		audit := rows("{audit}", "group_id = ANY($1) OR plan_id = ANY($2) OR message = ANY($3)", e.related.groups, e.related.plans, e.Messages)
+		e.scrubColumn(t, audit, "why", matcher.Scrub)
+		e.scrubColumn(t, audit, "detail", matcher.Scrub)
+	}
+
+	// In the other tables, no row counts as related.
+	all := func(table string) tableRows { return tableRows{table: table, where: "TRUE"} }
+	settings := tableRows{table: "{settings}", where: failuredb.ScrubTexts.Condition()}
+	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.inUnrelated))
+	e.scrubColumn(t, all("{memos}"), "value", recordScrubber[any](t, e.inUnrelated))
+	e.scrubColumn(t, all("{items}"), "note", e.inUnrelated.Scrub)
+	e.scrubColumn(t, all("{places}"), "trouble", e.inUnrelated.Scrub)
+	return nil
+}
+
+// scrubColumn counts the texts of a column that scrubText changes. Unless this is a preview, it writes them back.
+func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, scrubText func(string) string) {
+	var text string
+	changes := map[string]string{} // the scrubbed text, by the old one
+	t.Each(`SELECT `+column+` FROM `+rows.table+` WHERE `+column+` <> '' AND `+rows.where, slices.Clone(rows.args), sqlArgs{&text}, func() {
+		if clean := scrubText(text); clean != text {
+			changes[text] = clean
+			e.Texts++
+		}
+	})
+	if !e.Erased || len(changes) == 0 {
+		return
+	}
+	if rows.table == "{audit}" { // a trigger forbids changes of the audit log
+		relock := e.db.UnlockAudit(t.Tx)
+		defer relock()
+	}
+	// This is UPDATE table SET column = clean WHERE column = old AND condition. The condition's arguments come first.
+	update := fmt.Sprintf(`UPDATE %s SET %s = $%d WHERE %[2]s = $%[4]d AND %s`, rows.table, column, len(rows.args)+1, len(rows.args)+2, rows.where)
+	for old, clean := range changes {
+		t.Exec(update, slices.Concat(rows.args, sqlArgs{clean, old})...)
+	}
 }

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -257,4 +260,362 @@ func (mg *messageGrouper) save() {
 	for at, n := range mg.minutes {
 		mg.t.Upsert(failuredb.Row{Table: "minutes", Key: "bin minute", Add: "n"}, at.bin, at.period, n)
 	}
+}
+
+const (
+	// maxFloodGroups bounds a queue's new groups in an hour, however different their titles are.
+	maxFloodGroups = 1000
+
+	// A word is common once commonWordThreshold titles have it.
+	commonWordThreshold = 20
+
+	// maxSimilarTitles is how many titles may have the same [groupLimiter.shape]. The words of a second flood are not
+	// common at first, so its titles share a shape such as "* * *" with unrelated errors. The limit is above
+	// commonWordThreshold, so that the flood gets a shape of its own before it has used up the shared one.
+	maxSimilarTitles = 2 * commonWordThreshold
+)
+
+// groupLimiter decides which new errors still get a group, in a queue that has used up [maxNewGroups]. Such a flood is
+// mostly one error with a value that grouping does not recognise. The limiter keeps the queue's recent titles, to tell
+// a really new error from one more variant of the flood. It never changes the id of a group.
+type groupLimiter struct {
+	titles      [][]string     // each as its words
+	wordCounts  map[string]int // how many titles have a word
+	shapeCounts map[string]int // how many have a shape; nil if that must be counted again
+}
+
+// sqlFromRecentBins selects each [bin] of the source queue $1 on the broker $3 that was made after $2. A group gets a
+// bin when it first occurs in a queue.
+const sqlFromRecentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (SELECT id FROM {places} WHERE broker = $3)`
+
+// loadGroupLimiter returns a limiter with the queue's titles of the last hour, and those of this transaction that are
+// still unsaved.
+func loadGroupLimiter(t *tx, queue Source, unsaved []string) *groupLimiter {
+	l := &groupLimiter{wordCounts: map[string]int{}}
+	for _, g := range queryRecords[struct{ Title string }](t, `SELECT record FROM {groups}
+		WHERE id IN (SELECT group_id `+sqlFromRecentBins+`) LIMIT $4`, queue.Queue, microsOf(t.Now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
+		l.add(titleWords(g.Title))
+	}
+	for _, title := range unsaved {
+		l.add(titleWords(title))
+	}
+	return l
+}
+
+func titleWords(title string) []string {
+	return strings.FieldsFunc(title, func(r rune) bool {
+		isInWord := unicode.IsLetter(r) || unicode.IsDigit(r) || r == '-' || r == '_'
+		return !isInWord
+	})
+}
+
+func (l *groupLimiter) add(words []string) {
+	l.titles = append(l.titles, words)
+	l.shapeCounts = nil
+	for _, word := range slices.Compact(slices.Sorted(slices.Values(words))) {
+		l.wordCounts[word]++
+	}
+}
+
+// shape returns a title with * for each word that is not common, such as "no stock for *".
+func (l *groupLimiter) shape(words []string) string {
+	shape := slices.Clone(words)
+	for i, word := range shape {
+		if l.wordCounts[word] < commonWordThreshold {
+			shape[i] = "*"
+		}
+	}
+	return strings.Join(shape, " ")
+}
+
+// admit reports whether a title gets its own group, and if so adds it. It needs a word that no other title has, and a
+// shape that few others have.
+func (l *groupLimiter) admit(title string) bool {
+	words := titleWords(title)
+	isNewWord := func(word string) bool { return l.wordCounts[word] == 0 }
+	if len(l.titles) >= maxFloodGroups || !slices.ContainsFunc(words, isNewWord) {
+		return false
+	}
+	if l.shapeCounts == nil {
+		l.shapeCounts = map[string]int{}
+		for _, other := range l.titles {
+			l.shapeCounts[l.shape(other)]++
+		}
+	}
+	if l.shapeCounts[l.shape(words)] >= maxSimilarTitles {
+		return false
+	}
+	l.add(words)
+	return true
+}
+
+// One title cannot show that a plain word in it is a value, as in "tenant acme is suspended". A comparison of several
+// can. This section joins such groups to a new one, whose title is their pattern: "tenant # is suspended". Each keeps
+// its messages, and is listed under the pattern's group, its root.
+
+// maxCompared is how many of the latest groups a new title is compared with.
+const maxCompared = 500
+
+// joinSimilarTitles compares the titles that are new in a batch with each other and with recent ones, and fills
+// mg.patterns. It joins the stored groups that fit a pattern at once. The new ones follow in
+// [messageGrouper.similarTitlesGroup].
+//
+// It compares the titles of each team apart, so that one team's failures do not move the stored groups of another. A
+// new group may still join a pattern that another team's failures have made.
+func (mg *messageGrouper) joinSimilarTitles(parsed []*parsedMessage) {
+	newTitlesByTeam := map[string][]string{}
+	for _, m := range parsed {
+		if mg.groups[m.entry.Group] == nil && !m.group.Exact {
+			team := mg.t.teamOf(mg.sourceOf(m))
+			newTitlesByTeam[team] = append(newTitlesByTeam[team], m.group.Title)
+		}
+	}
+	mg.patterns = map[string]fingerprint.Pattern{}
+	for _, team := range slices.Sorted(maps.Keys(newTitlesByTeam)) {
+		mg.joinSimilarTitlesOf(team, newTitlesByTeam[team])
+	}
+}
+
+func (mg *messageGrouper) joinSimilarTitlesOf(team string, titles []string) {
+	stored := queryRecords[groupRecord](mg.t, `SELECT record FROM {groups} WHERE id IN (SELECT group_id FROM {bins} ORDER BY id DESC LIMIT $1)`, maxCompared)
+	// The title of a Mixed group, such as a pattern, is not that of one error.
+	stored = slices.DeleteFunc(stored, func(g *groupRecord) bool { return !g.Joinable || g.Mixed })
+	stored = onlyOfTeam(mg.t, stored, team)
+	for _, g := range stored {
+		titles = append(titles, g.Title)
+	}
+	patterns := fingerprint.Join(titles)
+	maps.Copy(mg.patterns, patterns)
+	for _, g := range stored {
+		if p := patterns[g.Title]; p != "" && g.Root != p.ID() {
+			mg.joinStored(g, p)
+		}
+	}
+}
+
+// onlyOfTeam leaves out the groups that occur in the queues of other teams.
+func onlyOfTeam(t *tx, groups []*groupRecord, team string) []*groupRecord {
+	if !t.hasTeams() {
+		return groups
+	}
+	var roots []string
+	for _, g := range groups {
+		roots = append(roots, g.Root)
+	}
+	inOtherTeam := map[string]bool{}
+	for _, b := range binsOfGroups(t, roots...) {
+		inOtherTeam[b.root] = inOtherTeam[b.root] || t.teamOf(b.source()) != team
+	}
+	return slices.DeleteFunc(groups, func(g *groupRecord) bool { return inOtherTeam[g.Root] })
+}
+
+// joinStored joins g to the group of a pattern, together with all groups that have the same root. If g has another root
+// that may not be joined, as after a person has changed it, joinStored does nothing.
+func (mg *messageGrouper) joinStored(g *groupRecord, p fingerprint.Pattern) {
+	if g.Root != g.ID {
+		if root := mg.group(g.Root); root == nil || !root.Joinable {
+			return
+		}
+	}
+	from := mg.group(g.ID).Root // the cached record has the joins of this transaction
+	to := mg.patternGroup(p).Root
+	if from == to {
+		return
+	}
+	for _, id := range queryColumn[string](mg.t, `SELECT id FROM {groups} WHERE root = $1`, from) {
+		member := mg.group(id)
+		member.Root = to
+		if id != from {
+			member.Earlier = append(member.Earlier, from) // so that a filter on the former root still finds it
+		}
+		member.save(mg.t)
+	}
+}
+
+// patternGroup returns the group of a pattern, and makes it if it is new.
+func (mg *messageGrouper) patternGroup(p fingerprint.Pattern) *groupRecord {
+	id := p.ID()
+	if mg.group(id) == nil {
+		mg.groups[id] = &groupRecord{ID: id, Root: id, Title: sanitize(string(p), maxLine), Mixed: true, Joinable: true, Rules: currentRulesVersion}
+		mg.groups[id].save(mg.t)
+	}
+	return mg.groups[id]
+}
+
+// similarTitlesGroup returns the pattern's group to which a message's new group is joined, or nil. It prefers a group
+// that exists.
+func (mg *messageGrouper) similarTitlesGroup(m *parsedMessage) *groupRecord {
+	if m.group.Exact { // such as a group that a handler has named
+		return nil
+	}
+	p := mg.patterns[m.group.Title]
+	if cached := mg.groups[p.ID()]; p != "" && cached != nil {
+		return cached
+	}
+	if known := mg.storedPatternGroup(m.group.Title); known != nil {
+		return known
+	}
+	if p == "" {
+		return nil
+	}
+	return mg.patternGroup(p)
+}
+
+// storedPatternGroup returns the group of a pattern that the title fits, or nil.
+func (mg *messageGrouper) storedPatternGroup(title string) *groupRecord {
+	var ids []string
+	for _, p := range fingerprint.Patterns(title) {
+		ids = append(ids, p.ID())
+	}
+	if len(ids) > 0 {
+		if known := queryColumn[string](mg.t, `SELECT id FROM {groups} WHERE id = ANY($1) ORDER BY id`, ids); len(known) > 0 {
+			return mg.group(known[0])
+		}
+	}
+	return nil
+}
+
+// formerMembers returns the groups that were joined to the pattern g, before g was itself joined to a wider pattern.
+// They have that pattern as their root now, but a filter with g's id must still select them.
+func formerMembers(t *tx, g *groupRecord) (ids []string) {
+	if g.Root == g.ID || !g.Mixed {
+		return nil
+	}
+	for _, member := range queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE root = $1`, g.Root) {
+		if slices.Contains(member.Earlier, g.ID) {
+			ids = append(ids, member.ID)
+		}
+	}
+	return ids
+}
+
+// A new version of the grouping rules can give an error another group id. The group that older rules have stored for it
+// may have an owner, a mute or a split, so its failures must still reach it.
+
+const (
+	previousRulesVersion = currentRulesVersion - 1
+
+	firstRulesVersion = 0
+
+	// firstJoiningVersion is the first version of the rules that joined groups by patterns.
+	firstJoiningVersion = 1
+)
+
+// oldGroup is a group that older rules have stored for an error. Its record is nil if there is none.
+type oldGroup struct {
+	record  *groupRecord
+	reading fingerprint.Group // the error, as those rules read it
+}
+
+// oldGroups yields the stored groups that older rules have made for a message's error, from the newest rules down to
+// oldestVersion. It leaves out the message's present group.
+func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestVersion int) iter.Seq[oldGroup] {
+	return func(yield func(oldGroup) bool) {
+		for version := previousRulesVersion; version >= oldestVersion; version-- {
+			reading := m.reading.Group(version)
+			record := mg.group(reading.ID)
+			madeByNewerRules := record != nil && record.Rules > version
+			if record == nil || madeByNewerRules || reading.ID == m.entry.Group {
+				continue
+			}
+			if !yield(oldGroup{record, reading}) {
+				return
+			}
+		}
+	}
+}
+
+func (mg *messageGrouper) newestOldGroup(m *parsedMessage) oldGroup {
+	for old := range mg.oldGroups(m, firstRulesVersion) {
+		return old
+	}
+	return oldGroup{}
+}
+
+// oldPatternGroup returns the pattern's group (see [messageGrouper.joinSimilarTitles]) to which older rules would have
+// joined this error, or nil.
+func (mg *messageGrouper) oldPatternGroup(m *parsedMessage) *groupRecord {
+	for version := previousRulesVersion; version >= firstJoiningVersion; version-- {
+		reading := m.reading.Group(version)
+		if reading.ID == m.entry.Group {
+			continue
+		}
+		if pattern := mg.storedPatternGroup(reading.Title); pattern != nil && pattern.Rules <= version {
+			return pattern
+		}
+	}
+	return nil
+}
+
+// oldGroupToUseInstead returns the old group that must get the message in place of current, its group by the present
+// rules. The result is zero if there is none. Newer rules may make one group for errors that had several. The new group
+// was joined to only one of those, so the others must go on getting their failures directly.
+func (mg *messageGrouper) oldGroupToUseInstead(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
+	// MayHaveMoved is a cheap test of whether any newer rule acts on this error.
+	if m.keptInOldGroup || !fingerprint.MayHaveMoved(m.errorText) {
+		return oldGroup{}
+	}
+	successor := current
+	for old := range mg.oldGroups(m, firstJoiningVersion) {
+		if !successor.takesOverFrom(old.record) {
+			unjoined = old
+		}
+		successor = old.record
+	}
+	return unjoined
+}
+
+// takesOverFrom reports whether g takes over from old, a group of older rules. People then find the messages of g where
+// they used to find those of old.
+func (g *groupRecord) takesOverFrom(old *groupRecord) bool {
+	listedTogether := old.Root == g.Root && old.Split <= 0
+	return old.ID == g.ID || old.ID == g.Former || listedTogether
+}
+
+// keepOldGroups prepares stored messages for being grouped again. If older rules have made a group for a message, it
+// changes the parsed message to name that group, so that the message need not move. It skips a message whose group by
+// the present rules was split at a #.
+func (mg *messageGrouper) keepOldGroups(bySeq map[int64]*parsedMessage, states []messageState) {
+	groupOfBin := map[int64]string{}
+	for _, state := range states {
+		storedIn, known := groupOfBin[state.bin]
+		if !known {
+			storedIn = queryValue[string](mg.t, `SELECT group_id FROM {bins} WHERE id = $1`, state.bin)
+			groupOfBin[state.bin] = storedIn
+		}
+		m := bySeq[state.seq]
+		current := mg.groups[m.entry.Group]
+		if storedIn != m.entry.Group && (current == nil || current.Split == 0) {
+			mg.keepOldGroup(m, storedIn)
+		}
+	}
+}
+
+// keepOldGroup gives a message one of its old groups, if it has any. It prefers the group in which the message is
+// stored, and then the newest.
+func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
+	for old := range mg.oldGroups(m, firstRulesVersion) {
+		isNewest := !m.keptInOldGroup
+		if isNewest || old.record.ID == storedIn {
+			m.entry.Group = old.reading.ID
+			m.group = old.reading
+			m.keptInOldGroup = true
+		}
+	}
+}
+
+// countedGroups returns the groups that may have counted the values of this message's error (see [Blank]). storedIn is
+// the id of the group that has the message. If some version of the rules gives the error that id, only that group is
+// returned. Otherwise, as after a split, the groups of all versions are.
+func (m *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
+	for version := currentRulesVersion; version >= firstRulesVersion; version-- {
+		g := m.reading.Group(version)
+		if g.ID == storedIn {
+			return []fingerprint.Group{g}
+		}
+		if len(groups) == 0 || groups[len(groups)-1].ID != g.ID {
+			groups = append(groups, g)
+		}
+	}
+	return groups
 }

@@ -5,7 +5,20 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // This file is the server's side of hold_request.go. A server offers to read hold queues, and answers the requests of
@@ -72,4 +85,253 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 		}
 		return nil
 	})
+}
+
+// This section reads one hold queue, and finds those that a replay would take. It leaves them all where they are, and
+// stores none. Start with [planScheduler.readHold].
+
+// maxHeld is the most messages that a plan takes from one hold. The answer lists them all in one value in the database.
+const maxHeld = 100_000
+
+const postponedByHandler = "their handler has asked for the wait"
+
+// holdDriver is a driver whose held messages a plan can return.
+type holdDriver interface {
+	broker.Sifter
+	broker.FailureQueueNamer
+}
+
+// heldSearch applies a filter to messages that the store does not have.
+type heldSearch struct{ *messageSearch }
+
+// newHeldSearch parses a filter for held messages. It accepts a group that the store does not know, since all its
+// messages may be held. To that end it lists the filter's groups in t.heldGroups while parseSearch runs.
+func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
+	before := t.heldGroups
+	defer func() { t.heldGroups = before }()
+	t.heldGroups = nil
+	for _, part := range f.parts() {
+		for c := range part.Conditions() {
+			if c.Is("group") {
+				t.heldGroups = append(t.heldGroups, c.Value)
+			}
+		}
+	}
+	s, err := parseSearch(t, f)
+	return heldSearch{s}, err
+}
+
+// judge applies the filter to a held message. b has its group and queues, as the [bin] of a stored message would. The
+// filter may name groups that the store does not know. unstoredGroups lists those to which the message belongs.
+func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, unstoredGroups []string) {
+	// The filter sees the message without its hidden values.
+	visible := s.visiblePart(m, b, rules)
+	isInGroup := func(idPrefix string) bool {
+		return strings.HasPrefix(b.group, idPrefix) || strings.HasPrefix(b.root, idPrefix)
+	}
+	result = s.root.Eval(func(c *filter.Node) filter.Result {
+		switch {
+		case c.Is("state"):
+			return filter.If(c.Matches("all", string(Waiting)))
+		case c.Is("upto"): // it only bounds the stored messages
+			return filter.Yes
+		case c.Is("after", "number"): // a held message has no number
+			return filter.No
+		case c.Is("group") && len(s.groups[c.Value]) == 0 && isInGroup(c.Value):
+			unstoredGroups = append(unstoredGroups, c.Value)
+			return filter.Yes
+		}
+		return visible.Test(c)
+	})
+	return result, unstoredGroups
+}
+
+// holdRead finds the messages of a replay in one hold.
+type holdRead struct {
+	db      database
+	driver  holdDriver
+	request Request
+	source  Source // the queue in which the messages have failed
+	hold    string // the name of its hold queue
+
+	wantsExamples bool
+
+	batch      []storedMessage // read, and not judged yet
+	batchBytes int
+	err        error // the first error of flush
+
+	answer  holdAnswer
+	leftOut map[string]int64 // by reason
+}
+
+func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in Source) holdAnswer {
+	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // a server offers to read only such brokers
+	r := &holdRead{db: s.db, driver: driver, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
+	r.reset()
+	hold := queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}
+	found, err := contents.HoldsOf(driver).Read(ctx, hold, contents.HoldQuery{
+		Begin: r.reset,
+		Takes: func(m *broker.Stored) bool {
+			r.add(ctx, m)
+			return false // nothing is to move now
+		},
+	})
+	r.flush(ctx)
+	for why, n := range r.leftOut {
+		r.answer.leaveOut(n, why)
+	}
+	slices.SortFunc(r.answer.LeftOut, func(a, b HeldLeftOut) int { return strings.Compare(a.Why, b.Why) })
+	r.answer.leaveOut(int64(found.Unread), "they were not read, because their consumer has them or a read has side effects")
+	err = errors.Join(err, r.err)
+	switch {
+	case errors.Is(err, broker.ErrMissing): // without a hold queue, nothing is held
+	case errors.Is(err, broker.ErrUnsupported):
+		r.answer.LeftOut = append(r.answer.LeftOut, HeldLeftOut{Broker: in.Broker, Queue: in.Queue, Why: "this broker does not show them"})
+	case err != nil:
+		r.answer.leaveOutAsMissed(0, "the hold could not be read: "+err.Error())
+	case found.Unsure:
+		r.answer.leaveOutAsMissed(0, moves.HoldWasChanging)
+	}
+	return r.answer
+}
+
+// reset forgets what was read so far. A scan is repeated if a running consumer has disturbed it.
+func (r *holdRead) reset() {
+	r.batch = nil
+	r.batchBytes = 0
+	r.answer = holdAnswer{Source: r.source, Titles: map[string]string{}, Examples: map[string]*HeldExample{}}
+	r.leftOut = map[string]int64{}
+}
+
+func (r *holdRead) add(ctx context.Context, m *broker.Stored) {
+	copied := *m
+	copied.Message = new(*m.Message)
+	// The broker selects the schema registry. With another registry, hidden fields could get other names, and show.
+	copied.Message.Broker = r.source.Broker
+	r.batch = append(r.batch, storedMessage{Stored: &copied, arrivedAt: time.Now()})
+	r.batchBytes += copySize(m)
+	if batchLimits.Full(len(r.batch), r.batchBytes) {
+		r.flush(ctx)
+	}
+}
+
+// errRollBackGrouping ends the transaction of flush, so that the groups which it has made are not stored.
+var errRollBackGrouping = errors.New("these messages are not stored")
+
+// flush judges the batch. The filter may name a group, and people may have split or joined groups. So flush runs the
+// store's own grouping to learn the group of each message, and rolls that back.
+func (r *holdRead) flush(ctx context.Context) {
+	if len(r.batch) == 0 || r.err != nil {
+		return
+	}
+	parsed := parseMessages(r.batch)
+	r.batch = nil
+	r.batchBytes = 0
+	var chooser heldChooser
+	err := r.db.write(ctx, "grouping held messages", func(t *tx) (err error) {
+		// The policy's sensitive_keys must apply to each spelling of a queue's name.
+		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
+		chooser = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
+		chooser.search, err = newHeldSearch(t, r.request.Filter)
+		if err != nil {
+			return err
+		}
+		grouper := newMessageGrouper(t, parsed)
+		for _, m := range parsed {
+			chooser.groups = append(chooser.groups, grouper.followFieldSplits(grouper.groupFor(m, r.source), m))
+		}
+		return errRollBackGrouping
+	})
+	if errors.Is(err, errRollBackGrouping) {
+		err = chooser.choose(parsed)
+	}
+	r.err = err
+}
+
+// heldChooser decides about each message of one batch, with what flush has read from the store.
+type heldChooser struct {
+	*holdRead
+	search  heldSearch
+	rules   redact.Rules // the hidden values
+	checker *moves.Checker
+	groups  []*groupRecord // one for each message
+}
+
+// choose adds each message that matches to the answer, or counts why a replay would not take it.
+func (c heldChooser) choose(parsed []*parsedMessage) error {
+	actions, err := newActionBuilder(&planRecord{Plan: Plan{Request: c.request}})
+	if err != nil {
+		return err
+	}
+	options := actions.heldOptions(c.source.Queue)
+	for i, m := range parsed {
+		b := &namedBin{root: c.groups[i].Root, broker: c.source.Broker, drainedQueue: c.hold}
+		b.binKey = binKey{group: c.groups[i].ID, queue: c.source.Queue, reason: m.reason()}
+		matches, unstoredGroups := c.search.judge(m, b, c.rules)
+		_, refusal := options.Copy(m.Stored) // builds the copy only to see whether a replay would refuse it
+		switch {
+		case matches == filter.No:
+			continue
+		case matches == filter.Unknown:
+			c.leftOut["the filter could not check them"]++
+		case !contents.HasFailed(m.Stored):
+			c.leftOut[postponedByHandler]++
+		case !c.checker.TakesHeld(m.Stored):
+			c.leftOut["they match sensitive_keys, or belong to another namespace"]++
+		case refusal != "":
+			countText(&c.answer.Refused, sanitize(refusal, maxLine))
+		case len(c.answer.Messages) == maxHeld:
+			c.leftOut["one plan takes no more from a hold"]++
+		default:
+			c.take(m, b.root, unstoredGroups)
+		}
+	}
+	return nil
+}
+
+// take adds a message to the answer. unstoredGroups is from [heldSearch.judge].
+func (c heldChooser) take(m *parsedMessage, group string, unstoredGroups []string) {
+	answer := &c.answer
+	if len(answer.Messages) == 0 {
+		answer.Body = shownBody(c.rules, m.Stored)
+	}
+	if _, known := answer.Titles[group]; !known {
+		failure := masked.Of(c.rules, m.Stored).Failure()
+		answer.Titles[group] = sanitize(fingerprint.Read(failure).Group(currentRulesVersion).Title, maxLine)
+	}
+	for _, value := range unstoredGroups {
+		if !oneOf(value, answer.Named...) {
+			answer.Named = append(answer.Named, value)
+		}
+	}
+	if c.wantsExamples {
+		answer.addToExample(group, m, c.rules)
+	}
+	digest := digestOfHeld(m.Stored)
+	answer.Messages = append(answer.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body)})
+	answer.Release = sanitize(m.entry.Release, maxName)
+}
+
+// heldDigest identifies a held message. It stays the same when a consumer sends the message back into the hold for
+// another wait. A replayed copy that fails gets a new digest.
+type heldDigest = [32]byte
+
+// digestOfHeld returns the key under which [triage.Counted] counts a message. Package triage does not export that hash,
+// so this counts the one message, and takes the only key.
+func digestOfHeld(m *broker.Stored) (digest heldDigest) {
+	one := triage.Counted{}
+	one.Add(m)
+	for key := range one {
+		digest = key
+	}
+	return digest
+}
+
+// heldOptions returns the options for replaying held messages to their queue. The replay id is a placeholder, which
+// [batchPublisher.sendHeld] replaces for each copy.
+func (b *actionBuilder) heldOptions(queue string) triage.ReplayOptions {
+	o := b.replay
+	o.Queue = queue
+	o.ID = replayID{b.ID, b.Secret, 0}.String()
+	return o
 }

@@ -5,11 +5,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // A replay can also take held messages. Whoever makes the plan may have only the database. So they ask a server to read
@@ -178,4 +184,197 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 // saveMemo stores or replaces a memo, which expires after ttl.
 func saveMemo(t *tx, kind, key, value string, ttl time.Duration) {
 	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, kind, key, microsOf(t.Now.Add(ttl)), value)
+}
+
+// Before a replay asks a server to read holds (see [findHeld]), this section finds out from the database which ones are
+// worth reading, and which server can do it.
+
+// holdSurvey says which holds may have messages of a filter, and who can read them.
+type holdSurvey struct {
+	counts  map[Source]int64  // the queues to ask about, each with a server's last count of its held messages, or 0
+	readers map[string]string // the name of a server, by the broker whose holds it offers to read
+}
+
+// surveyHolds finds the queues whose holds may have messages of a filter. The servers count held messages, but those
+// counts are some seconds old. So it adds the queues that the filter names, and those from which Holdfast has parked
+// matching messages.
+func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey, err error) {
+	counts := map[Source]int64{}
+	// If db is the temporary store of a [Mirror], the counts are in the server's database.
+	err = db.lasting().read(ctx, "counting held messages", func(t *tx) error {
+		for in, q := range loadSources(t, t.Now) {
+			// These count all held messages, and those that have failed. Pub/Sub gives only the second number.
+			if held := max(q.Track.Held, q.Track.HeldFailed.Failed); held > 0 {
+				counts[Source(in)] = held
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return survey, err
+	}
+	err = db.read(ctx, "looking for holds", func(t *tx) error {
+		survey = holdSurvey{counts: map[Source]int64{}, readers: loadHoldReaders(t)}
+		search, err := newHeldSearch(t, f)
+		if err != nil {
+			return err
+		}
+		candidates := slices.Concat(parkingSources(t, f), survey.namedSources(f))
+		for in := range counts {
+			candidates = append(candidates, in)
+		}
+		for _, in := range candidates {
+			if t.scope.has(in) && search.mayMatchIn(in) {
+				survey.counts[in] = counts[in]
+				// checkBodyAccess checks the queues of the search's bins, so add one for this queue.
+				placeholderID := int64(len(search.bins))
+				search.bins[placeholderID] = placeholderBin(in)
+			}
+		}
+		return search.checkBodyAccess(t)
+	})
+	return survey, err
+}
+
+// namedSources returns each queue that the filter names, on each broker that has a reader.
+func (s holdSurvey) namedSources(f Filter) (all []Source) {
+	for _, queue := range f.namedQueues() {
+		for brokerName := range s.readers {
+			all = append(all, Source{brokerName, queue})
+		}
+	}
+	return all
+}
+
+// parkingSources returns the queues in which a consumer of Holdfast has parked stored messages that may match the
+// filter.
+func parkingSources(t *tx, f Filter) (all []Source) {
+	s, err := newSearch(t, f)
+	if err != nil { // the filter may name a group that has only held messages
+		return nil
+	}
+	for _, b := range s.bins {
+		if broker.Reason(b.reason).Valid() && b.queue != "" { // only Holdfast's consumers record such a reason
+			all = append(all, b.source())
+		}
+	}
+	return all
+}
+
+// mayMatchIn reports whether the filter's conditions on queue, broker and team allow a message of this queue.
+func (s heldSearch) mayMatchIn(in Source) bool {
+	b := placeholderBin(in)
+	return s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, "queue", "broker", "team")
+}
+
+// placeholderBin represents a queue for the parts of a search that expect the bins of stored messages.
+func placeholderBin(in Source) *namedBin {
+	return &namedBin{bin: bin{binKey: binKey{queue: in.Queue}}, broker: in.Broker}
+}
+
+func loadHoldReaders(t *tx) map[string]string {
+	readers := map[string]string{}
+	for _, m := range queryMemos(t, memoHoldReader, `ORDER BY until_at`) { // the latest heartbeat wins
+		var brokers []string
+		t.failIfDamaged(memoHoldReader, json.Unmarshal([]byte(m.Value), &brokers))
+		for _, name := range brokers {
+			readers[name] = m.Key
+		}
+	}
+	return readers
+}
+
+// whyNoHoldReader says why no server offers to read the held messages of a broker. A server renews its offer with a
+// write, so the offer also lapses while the database is read-only.
+const whyNoHoldReader = "only holdfast serve can read them, and none has offered to: check that it runs, and can write to the database"
+
+// answersForFailedRead returns the answers for holds that a server has failed to read.
+func (s holdSurvey) answersForFailedRead(sources []Source, why error) (all []holdAnswer) {
+	for _, in := range sources {
+		a := holdAnswer{Source: in}
+		a.leaveOutAsMissed(s.counts[in], "the hold could not be read: "+why.Error())
+		all = append(all, a)
+	}
+	return all
+}
+
+// These bound the examples in a [holdAnswer], which a server returns as one value in the database.
+const (
+	maxDescribedGroups = 20
+	maxExampleRows     = 20       // messages in Fields
+	maxExampleRowBody  = 16 << 10 // bytes; a message with a larger body is not in Fields
+	maxExampleError    = 8 << 10  // bytes
+)
+
+// HeldCount says how many held messages a replay would take now.
+type HeldCount struct {
+	HeldPart
+	Groups map[string]int64 // messages by group id
+
+	// Examples has, by group id, an entry for each queue in which the group has held messages.
+	Examples map[string][]HeldExample
+}
+
+// HeldExample describes the held messages of one group in one queue. Hidden values are masked.
+type HeldExample struct {
+	Source Source
+	Count  int64
+	Span   Span
+
+	// Error and Body are those of one message, and Fields has the values of a few, as from [Messages.Fields].
+	// Only the first 20 groups of a hold have them. Body and Fields are empty outside [Store.WithBodiesOf].
+	Error  string              `json:",omitempty"`
+	Body   string              `json:",omitempty"`
+	Fields []map[string]string `json:",omitempty"`
+}
+
+// CountHeld has a server read the hold queues, as for a replay of f with [Request].IncludeHeld. It makes no plan.
+func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err error) {
+	answers, err := findHeld(ctx, ps.db, holdRequest{Request: Request{Kind: Replay, Filter: f, IncludeHeld: true}, WantsExamples: true})
+	count = HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}, Examples: map[string][]HeldExample{}}
+	for _, answer := range answers {
+		count.Total += int64(len(answer.Messages))
+		if answer.Unreported { // no outcomes would come back, so a gradual start would learn nothing
+			count.WithoutTrial += int64(len(answer.Messages))
+		}
+		// A replay would not take them, but a count must still mention them.
+		for _, why := range slices.Sorted(maps.Keys(answer.Refused)) {
+			answer.leaveOut(answer.Refused[why], "a replay refuses them: "+why)
+		}
+		count.LeftOut = append(count.LeftOut, answer.LeftOut...)
+		maps.Copy(count.Titles, answer.Titles)
+		for _, m := range answer.Messages {
+			count.Groups[m.Group]++
+		}
+		for group, example := range answer.Examples {
+			if mayReadBodies := ps.db.bodies.has(answer.Source); !mayReadBodies {
+				example.Body = ""
+				example.Fields = nil
+			}
+			count.Examples[group] = append(count.Examples[group], *example)
+		}
+	}
+	return count, err
+}
+
+// addToExample adds a message to the example of its group. The group's first message provides the error and the body.
+func (a *holdAnswer) addToExample(group string, m *parsedMessage, rules redact.Rules) {
+	example := a.Examples[group]
+	if example == nil {
+		example = &HeldExample{Source: a.Source}
+		if len(a.Examples) < maxDescribedGroups {
+			example.Error = fingerprint.Shorten(masked.Of(rules, m.Stored).Failure(), maxExampleError)
+			example.Body = shownBody(rules, m.Stored)
+		}
+		a.Examples[group] = example
+	}
+	example.Count++
+	release := sanitize(m.entry.Release, maxName)
+	thisFailure := &bin{firstAt: m.failedAt, lastAt: m.failedAt, firstRelease: release, lastRelease: release}
+	example.Span = example.Span.extendedBy(thisFailure)
+	isDescribed := example.Error != ""
+	if isDescribed && len(example.Fields) < maxExampleRows && len(m.Message.Body) <= maxExampleRowBody {
+		row, _ := m.fieldValues(rules)
+		example.Fields = append(example.Fields, row)
+	}
 }

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -213,4 +216,340 @@ func (s *queueScope) hasIncident(in *incident.Incident) bool {
 		return true
 	}
 	return len(in.Sources) > 0 && s.hasAll(sourcesOfIncident(in))
+}
+
+// brakeSigns collects what a batch of messages shows about brakes. A consumer's brake pauses it when most messages
+// fail, and leaves a header on the messages that it parks around that time. The last such sign of each source queue is
+// kept.
+type brakeSigns map[Source]incident.BrakeSign
+
+func (signs brakeSigns) add(grouper *messageGrouper, b *bin, m *parsedMessage) {
+	c := m.Capture // the failure headers
+	wasParked := c != nil && c.Reason != ""
+	if wasParked && c.Brake != "" {
+		signs[grouper.sourceOf(m)] = incident.BrakeSign{At: m.failedAt.UTC(), Group: grouper.group(b.group).Root, On: c.Brake == broker.BrakeOn}
+	}
+}
+
+func (signs brakeSigns) save(t *tx) {
+	if len(signs) == 0 {
+		return
+	}
+	brakes := loadSettings[incident.Brakes](t, failuredb.SettingBrakes)[failuredb.SettingBrakes]
+	if brakes == nil {
+		brakes = incident.Brakes{}
+	}
+	for in, sign := range signs {
+		brakes.Add(incident.Source(in), sign, t.Now)
+	}
+	t.SaveSetting(failuredb.SettingBrakes, brakes)
+}
+
+// A group of failures is an incident when it is new, is back, or grows. The incident ends when a person resolves the
+// group, or when the group is emptied: none of its messages waits for a person or for the outcome of a replay. In a
+// store with teams, each team's share of a group has its own incident. Start at [incidentState.observeGroups].
+
+// unfinishedMessages selects the messages that keep the incident of a group open. A replayed copy that is on its way
+// may still fail.
+const unfinishedMessages Filter = "state:waiting " + awaitingOutcome
+
+// emptiedGroup records that a team has dealt with all failures of a group up to a time. The group is back with a later
+// failure, or when any of its messages waits again.
+type emptiedGroup struct {
+	id, team string // team is "" for the queues without one
+	at       time.Time
+}
+
+func (e emptiedGroup) save(t *tx) {
+	g := groupsByID(t, []string{e.id})[e.id]
+	if g == nil {
+		return
+	}
+	if g.EmptiedAt == nil {
+		g.EmptiedAt = map[string]time.Time{}
+	}
+	// The time is part of the id of the next notification that the group is back. That id must differ from the last
+	// one, so the time advances by at least a microsecond, even without a newer failure.
+	g.EmptiedAt[e.team] = slices.MaxFunc([]time.Time{e.at, g.EmptiedAt[e.team].Add(time.Microsecond)}, time.Time.Compare)
+	g.save(t)
+}
+
+// clearedAt is when the group was last resolved or emptied, or zero.
+func (g *Group) clearedAt() time.Time {
+	return slices.MaxFunc([]time.Time{g.ResolvedAt, g.emptiedAt}, time.Time.Compare)
+}
+
+// waitsAgainAfterEmptied reports whether messages wait in a group that was emptied, and not resolved since. They may be
+// old, as after an undone discard.
+func (g *Group) waitsAgainAfterEmptied() bool {
+	return g.emptiedAt.After(g.ResolvedAt) && g.States[Waiting] > 0
+}
+
+func (g *Group) setEmptiedAt(record *groupRecord) {
+	g.emptiedAt = record.EmptiedAt[""]
+	for team, share := range g.byTeam {
+		share.emptiedAt = record.EmptiedAt[team]
+	}
+}
+
+func (g *Group) failedLately(now time.Time) bool {
+	return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day })
+}
+
+// incidentKind returns the kind of incident that the group is now, or "" if there is nothing to announce.
+func (g *Group) incidentKind(now time.Time) string {
+	switch {
+	case g.waitsAgainAfterEmptied():
+		return incident.Back
+	case !g.failedLately(now), g.LastAt.Before(g.splitAt): // whoever has split a group knows the failures until then
+		return ""
+	case g.Back:
+		return incident.Back
+	case !g.clearedAt().IsZero(): // it has not failed since
+		return ""
+	case g.New && g.splitAt.IsZero():
+		return incident.New
+	case g.Growing:
+		return incident.Growing
+	}
+	return ""
+}
+
+// wasEmptiedUnnoticed reports whether an old group seems to have been empty before its recent failures. That is not
+// recorded for a group without an incident. The sign is that the group has no more unfinished messages than it had
+// failures in the last day.
+func (g *Group) wasEmptiedUnnoticed() bool {
+	var failuresInLastDay int64
+	for _, n := range g.Hours {
+		failuresInLastDay += n
+	}
+	return !g.New && g.clearedAt().IsZero() && g.Count <= failuresInLastDay
+}
+
+// incidentEventID returns the id of the event that announces this kind of incident: KIND/GROUP, then the time for
+// "back", and then the team. The form must stay, because the stored record of what was sent has these ids.
+func (g *Group) incidentEventID(kind string) string {
+	event := kind + "/" + g.ID
+	if kind == incident.Back {
+		event += "/" + g.clearedAt().Format(time.RFC3339Nano)
+	}
+	return strings.TrimSuffix(event+"/"+g.team, "/")
+}
+
+// observeGroups raises and clears the incidents of groups.
+func (s *incidentState) observeGroups(t *tx, now time.Time) error {
+	list, err := countGroups(t, unfinishedMessages)
+	if err != nil {
+		return err
+	}
+	list.Groups = slices.DeleteFunc(list.Groups, func(g Group) bool { return wasReplayedWithoutFailing(t, &g) })
+	hasIncident := map[string]bool{}
+	for _, e := range s.Open {
+		hasIncident[e.Group] = true
+	}
+	// Describe only the groups that have an incident, or can get one.
+	groups, inactive := partitionGroups(list.Groups, func(g *Group) bool { return hasIncident[g.ID] || g.failedLately(t.Now) })
+	groups = append(groups, onlyEverEmptied(t, inactive)...)
+	describeGroups(t, groups)
+	judged := map[string]bool{}
+	for i := range groups {
+		shares := []*Group{&groups[i]}
+		if t.hasTeams() {
+			shares = groups[i].teamShares()
+		}
+		for _, g := range shares {
+			key := g.incidentEventID("group") // the key must not depend on the kind, so "group" takes its place
+			judged[key] = true
+			s.observeGroup(key, g, now)
+		}
+	}
+	var gone []*incident.Entry // the incidents of groups that no longer have unfinished messages
+	for key, e := range s.Open {
+		if e.OfGroup() && !judged[key] {
+			gone = append(gone, e)
+		}
+	}
+	s.clearEmptied(t, gone, list.Groups, now)
+	return nil
+}
+
+// wasReplayedWithoutFailing reports whether all unfinished messages of a group were replayed to consumers that report
+// no outcomes, and their copies were consumed without failing again (see [Progress].Quiet). No report will come, so the
+// group counts as emptied.
+func wasReplayedWithoutFailing(t *tx, g *Group) bool {
+	if g.States[Sent] < g.Count {
+		return false
+	}
+	for _, b := range binsOfGroups(t, g.ID) {
+		for _, plan := range queryColumn[int64](t, `SELECT DISTINCT plan_id FROM {states} WHERE bin = $1 AND state = 'sent'`, b.id) {
+			if p, err := findPlan(t, plan); err != nil || !p.Quiet {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// onlyEverEmptied keeps the groups that were emptied at some time. These can be back without a recent failure: see
+// [Group.waitsAgainAfterEmptied].
+func onlyEverEmptied(t *tx, groups []Group) []Group {
+	if len(groups) == 0 {
+		return nil
+	}
+	ids := make([]string, len(groups))
+	for i := range groups {
+		ids[i] = groups[i].ID
+	}
+	records := groupsByID(t, ids)
+	return slices.DeleteFunc(groups, func(g Group) bool { return records[g.ID] == nil || len(records[g.ID].EmptiedAt) == 0 })
+}
+
+// observeGroup raises, updates or clears the incident of a group with unfinished messages, or of one team's share of
+// it.
+func (s *incidentState) observeGroup(key string, g *Group, now time.Time) {
+	open := s.Open[key]
+	staysResolved := g.ResolvedAt.After(g.emptiedAt) && !g.Back
+	if staysResolved {
+		ended := s.Clear(key, now) // false at first: the group must stay resolved for a while
+		if ended {
+			open.Resolved = true
+		}
+		return
+	}
+	hasNewFailures := g.failedLately(now) && !g.LastAt.Before(g.splitAt)
+	if open == nil && g.wasEmptiedUnnoticed() && hasNewFailures { // record that now, so that the group is back
+		g.emptiedAt = g.FirstAt // the real time is not known, but this one is before the new failures
+		g.Back = true
+		s.emptied = append(s.emptied, emptiedGroup{g.ID, g.team, g.emptiedAt})
+	}
+	kind := g.incidentKind(now)
+	event := g.incidentEventID(kind)
+	if open != nil && kind != incident.Back { // an open incident is only updated, unless the group is back
+		kind = open.Kind
+		event = open.Event
+	}
+	if kind != "" {
+		s.Raise(key, event, g.incident(kind), now)
+	}
+}
+
+func (g *Group) incident(kind string) incident.Incident {
+	in := incident.Incident{
+		Kind: kind, Count: g.Count, Sources: incidentSources(slices.Collect(maps.Keys(g.Spans))),
+		Team: g.team, Owner: g.Owner, Group: g.ID, Link: "failures/" + g.ID, Muted: g.Muted,
+	}
+	if g.LastRelease != UnknownRelease {
+		in.Release = g.LastRelease
+	}
+	return in
+}
+
+// This section ends the incident of a group once the group is emptied. Start at [incidentState.clearEmptied].
+
+// clearEmptied clears the incidents whose groups have no unfinished messages, and records those groups as emptied.
+// remaining has the groups that do have some. An incident stays if a join or a split has moved its messages to one of
+// those, or if new failures of its queues may not have been grouped yet.
+func (s *incidentState) clearEmptied(t *tx, gone []*incident.Entry, remaining []Group, now time.Time) {
+	if len(gone) == 0 {
+		return
+	}
+	var ids []string
+	for _, e := range gone {
+		ids = append(ids, e.Group)
+	}
+	for i := range remaining {
+		ids = append(ids, remaining[i].ID)
+	}
+	records := groupsByID(t, ids)
+	hasUngrouped := sourcesWithUngroupedFailures(t)
+	for _, e := range gone {
+		sources := sourcesOfIncident(&e.Incident)
+		moved := slices.ContainsFunc(remaining, func(g Group) bool {
+			hasMessagesIn := func(source Source) bool { return g.Spans[source] != Span{} }
+			return records[e.Group].hasMovedTo(records[g.ID]) && slices.ContainsFunc(sources, hasMessagesIn)
+		})
+		mayHaveNewFailures := slices.ContainsFunc(sources, func(source Source) bool { return hasUngrouped[source] })
+		if moved || mayHaveNewFailures {
+			continue
+		}
+		ended := s.Clear(e.Key, now)
+		if ended {
+			countMissingOutcomes(t, e)
+			s.emptied = append(s.emptied, emptiedGroup{e.Group, e.Team, lastFailure(t, e.Group, e.Team)})
+		}
+	}
+}
+
+// hasMovedTo reports whether messages of g are listed under other. That is so if other is the root of g, to which g
+// was joined, or if a split of g has made it.
+func (g *groupRecord) hasMovedTo(other *groupRecord) bool {
+	if g == nil || other == nil {
+		return false
+	}
+	wasSplit := g.Split > 0 || g.ByField != nil
+	isPart := wasSplit && other.WholeTitle == g.unsplitTitle()
+	return other.ID == g.Root || isPart
+}
+
+// sourcesWithUngroupedFailures returns the queues whose newest failures may not have reached a group, because grouping
+// is behind or their drain fails.
+func sourcesWithUngroupedFailures(t *tx) map[Source]bool {
+	oldest := oldestUngroupedArrival(t)
+	behind := !oldest.IsZero() && t.Now.Sub(oldest) > notifyPollInterval
+	drainFails := map[int64]bool{}
+	for _, p := range loadDrainedQueues(t) {
+		drainFails[p.id] = p.Drained && p.Trouble != ""
+	}
+	sources := map[Source]bool{}
+	for _, known := range t.knownSources() {
+		if behind || drainFails[known.place] {
+			sources[known.Source] = true
+		}
+	}
+	return sources
+}
+
+// lastFailure returns when a group has last failed in the queues of a team.
+func lastFailure(t *tx, group, team string) (last time.Time) {
+	for _, b := range binsOfGroups(t, group) {
+		if t.teamOf(b.source()) == team && b.lastAt.After(last) {
+			last = b.lastAt
+		}
+	}
+	return last
+}
+
+// countMissingOutcomes notes in an ended incident how many of its replayed messages have no reported outcome, so that
+// the notification of its end claims no success for them. It leaves out those that got their state before the incident
+// began.
+func countMissingOutcomes(t *tx, e *incident.Entry) {
+	ids := queryColumn[string](t, `SELECT DISTINCT g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
+		WHERE t.state IN ('sent', 'no_news') AND t.n > 0`)
+	records := groupsByID(t, append(ids, e.Group))
+	for _, id := range ids {
+		if id != e.Group && !records[e.Group].hasMovedTo(records[id]) {
+			continue
+		}
+		for plan, n := range missingOutcomesByPlan(t, id, e.Team, e.Since) {
+			if p, err := findPlan(t, plan); err == nil && p.Quiet { // its copies were consumed, and did not fail again
+				e.Quiet += n
+			} else {
+				e.Unreported += n
+			}
+		}
+	}
+}
+
+// missingOutcomesByPlan counts a team's replayed messages of a group that have no outcome, by plan. It counts those
+// whose state has changed since a time.
+func missingOutcomesByPlan(t *tx, group, team string, since time.Time) map[int64]int64 {
+	counts := map[int64]int64{}
+	var plan, n int64
+	for _, b := range binsOfGroups(t, group) {
+		if t.teamOf(b.source()) == team {
+			t.Each(`SELECT plan_id, count(*) FROM {states} WHERE bin = $1 AND state IN ('sent', 'no_news') AND changed_at >= $2 GROUP BY plan_id`,
+				sqlArgs{b.id, microsOf(since)}, sqlArgs{&plan, &n}, func() { counts[plan] += n })
+		}
+	}
+	return counts
 }

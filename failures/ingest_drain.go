@@ -6,13 +6,135 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/driver/drainbudget"
 	"github.com/holdfast-mq/holdfast/store"
 )
+
+// A server runs a drain ([queueDrainer]) for each failure queue that it empties. This file has the set of drains, the
+// loop of one, and how they take turns.
+
+// drainSet runs a [queueDrainer] for each queue that a server should empty into the store: those of its configuration,
+// and those that [Server.SetFoundQueues] has named.
+type drainSet struct {
+	store   *Store
+	brokers map[string]*Broker
+	tasks   *periodicTasks
+	turns   *ingestTurns
+	changed chan struct{} // wakes run when found has changed
+
+	mu     sync.Mutex
+	found  map[string][]string        // the queues of SetFoundQueues, by broker
+	drains map[drainKey]*queueDrainer // the registered ones, running or not
+}
+
+type drainKey struct{ broker, queue string }
+
+// SetFoundQueues has the server empty these queues of a broker, in addition to its [Broker].Queues. It stops the drains
+// of queues that only an earlier call named. It may be called at any time, and does not wait.
+func (s *Server) SetFoundQueues(brokerName string, queues []string) {
+	ds := s.drains
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	ds.found[brokerName] = slices.Clone(queues)
+	select {
+	case ds.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (ds *drainSet) wanted() (keys []drainKey) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	for name, b := range ds.brokers {
+		for _, queue := range slices.Concat(b.Queues, ds.found[name]) {
+			keys = append(keys, drainKey{name, queue})
+		}
+	}
+	return keys
+}
+
+func (ds *drainSet) current() map[drainKey]*queueDrainer {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	return maps.Clone(ds.drains)
+}
+
+// register adds the wanted queues to the store, and makes a drainer for each new one. It starts none.
+func (ds *drainSet) register(ctx context.Context) error {
+	drainers := ds.current()
+	for _, key := range ds.wanted() {
+		if drainers[key] != nil {
+			continue
+		}
+		intake, err := ds.store.Intake(ctx, key.broker, key.queue)
+		if err != nil {
+			return err
+		}
+		intake.logger = ds.tasks.Logger
+		intake.db.Tables = ds.turns // so that its writes take turns with those of the other drains
+		drainers[key] = &queueDrainer{Intake: intake, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
+	}
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	ds.drains = drainers
+	return nil
+}
+
+// run starts and stops drains until ctx ends, and then waits for them.
+func (ds *drainSet) run(ctx context.Context) {
+	ctx = drainbudget.With(ctx, drainbudget.New(drainBudgetBytes))
+	stops := map[drainKey]func(){} // of the running drains
+	for ctx.Err() == nil {
+		wanted := ds.wanted()
+		for key, d := range ds.current() {
+			switch isWanted := slices.Contains(wanted, key); {
+			case isWanted && stops[key] == nil:
+				stops[key] = ds.start(ctx, d)
+			case !isWanted:
+				if stop := stops[key]; stop != nil {
+					stop()
+				}
+				delete(stops, key)
+				ds.forget(key, d)
+			}
+		}
+		select {
+		case <-ds.changed:
+			// This fails only when ctx ends.
+			_ = ds.tasks.RetryUntilDone(ctx, task{name: "adding queues"}, func() error { return ds.register(ctx) })
+		case <-ctx.Done():
+		}
+	}
+	for _, stop := range stops {
+		stop()
+	}
+}
+
+func (ds *drainSet) start(ctx context.Context, d *queueDrainer) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { ds.tasks.Repeat(ctx, d.task(), 0, d.run) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (ds *drainSet) forget(key drainKey, d *queueDrainer) {
+	ds.tasks.Forget(d.task())
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	delete(ds.drains, key)
+}
 
 // queueDrainer moves the messages of one parked or dead-letter queue into the store. A server runs one for each queue.
 type queueDrainer struct {
@@ -155,4 +277,67 @@ func (d *queueDrainer) probeFreeSpace(ctx context.Context) error {
 		t.Exec(`DELETE FROM {counters} WHERE name = $1`, d.spaceProbeKey())
 		return nil
 	})
+}
+
+// The drains share one memory budget and one database, and grouping follows them all. This section keeps a busy one
+// from crowding out the rest.
+
+const (
+	// drainBudgetBytes is how much all drains of a server have in memory, beyond a few messages each.
+	drainBudgetBytes = 64 << 20
+
+	// maxUngroupedBatches is how far the drains may run ahead of grouping. Messages are grouped in the order of their
+	// arrival. So while one queue floods the store, the first failure of another waits behind that many batches.
+	maxUngroupedBatches = 4
+
+	// maxGroupingWait is how long a drain waits for grouping, so that a message that is slow to parse cannot stop it.
+	maxGroupingWait = 5 * time.Second
+)
+
+// ingestTurns wraps the database for all drains of a server. It lets them write one after the other, in the order in
+// which they asked. If they waited for the database's lock instead, they would take up all connections. It also keeps
+// them from running far ahead of grouping.
+type ingestTurns struct {
+	sqldb.DB
+	turn chan struct{} // full while a drain writes
+	work *workWatcher  // polls how far grouping has got
+
+	mu     sync.Mutex
+	recent [maxUngroupedBatches]int64 // the last number of each recent batch, oldest first
+}
+
+func newIngestTurns(db sqldb.DB, work *workWatcher) *ingestTurns {
+	return &ingestTurns{DB: db, turn: make(chan struct{}, 1), work: work}
+}
+
+// Write implements [sqldb.DB].
+func (it *ingestTurns) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
+	select {
+	case it.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-it.turn }()
+	return it.DB.Write(ctx, doing, lock, fn)
+}
+
+// recordStoredBatch records a stored batch whose last message has the number last, and wakes the server to group it.
+func (it *ingestTurns) recordStoredBatch(last int64) {
+	it.mu.Lock()
+	defer it.mu.Unlock()
+	copy(it.recent[:], it.recent[1:])
+	it.recent[len(it.recent)-1] = last
+	it.work.pollNow()
+}
+
+// awaitGrouping holds a drain back while grouping is [maxUngroupedBatches] behind. ownLast is the last message number
+// of the drain's previous batch. If that message is grouped, the drain is not the one that floods the store, and need
+// not wait.
+func (it *ingestTurns) awaitGrouping(ctx context.Context, ownLast int64) {
+	it.mu.Lock()
+	mustBeGrouped := min(ownLast, it.recent[0])
+	it.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, maxGroupingWait)
+	defer cancel()
+	it.work.await(ctx, func(w pendingWork) bool { return w.grouped >= mustBeGrouped })
 }

@@ -1,13 +1,19 @@
 package failures
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -244,4 +250,245 @@ func (ms Messages) Numbers(ctx context.Context, f Filter, limit int) ([]int64, e
 	}
 	seqs, _, err := oldestMatches(ctx, ms.db, f, limit)
 	return seqs, err
+}
+
+// Message is all that the store knows about a message.
+type Message struct {
+	Summary
+	Stored *broker.Stored `json:"-"`
+
+	// Earlier is the message whose replay has failed and became this one.
+	Earlier int64 `json:"earlier,omitempty"`
+
+	// Original is set if this is an edited copy that has failed. A replay starts from the message with that number.
+	Original int64 `json:"original,omitempty"`
+
+	// Edited is true if its Plan has sent an edited copy. Stored does not have that edit.
+	Edited bool `json:"edited,omitempty"`
+
+	// Twins are duplicates: other copies of this message from the same failure, as a crash can leave them.
+	Twins []int64 `json:"twins,omitempty"`
+
+	// Items has its entry in each plan that has selected it. History has the events of the audit log about the message
+	// and those plans. Both begin with the newest.
+	Items   []Item  `json:"items,omitempty"`
+	History []Event `json:"history,omitempty"`
+}
+
+// Get returns the message with this number.
+func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error) {
+	err = ms.db.read(ctx, "reading a message", func(t *tx) error {
+		loaded := parseMessages(loadMessages(t, []int64{number}))
+		if len(loaded) == 0 {
+			return messageNotFound(t, number)
+		}
+		summary, sameID, err := findWithSameID(t, loaded[0])
+		if err != nil {
+			return err
+		}
+		m = Message{Summary: summary, Stored: loaded[0].Stored, Items: itemsOf(t, number)}
+		// Leave out the plans that the caller may not see. The test is the same as for a plan's events in the audit
+		// log.
+		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, eventWithSources{Event: Event{Plan: i.Plan}}) })
+		editedByNumber := sentEdited(t, loadStates(t, []int64{number}))
+		m.Edited = editedByNumber[number]
+		m.Original = originalNumber(t, loaded[0].storedMessage)
+		m.findRelated(t, loaded[0], sameID)
+		var plans []int64
+		for _, item := range m.Items {
+			plans = append(plans, item.Plan)
+		}
+		m.History = queryEvents(t, `seq IN (SELECT seq FROM {audit} WHERE plan_id = ANY($1) UNION SELECT seq FROM {audit} WHERE message = $2) ORDER BY seq DESC`, plans, number)
+		return nil
+	})
+	return m, err
+}
+
+// findWithSameID returns the summary of a message, and the numbers of the newest messages with its id, which may
+// include itself. An ordinary search would first load each [bin] of the store. This one asks the search index for
+// candidates first, and then loads only their bins.
+func findWithSameID(t *tx, m *parsedMessage) (_ Summary, sameID []int64, _ error) {
+	const maxCandidates, maxFound = 1000, 20
+	s, err := parseSearch(t, Filter("state:all").And("id", sanitize(m.id(), maxNote)))
+	if err != nil {
+		return Summary{}, nil, err
+	}
+	seqs := []int64{m.seq} // the candidates follow
+	indexReader := *s      // a copy, so that the cursor of s stays
+	for len(seqs) < maxCandidates && !indexReader.ended() {
+		seqs = append(seqs, indexReader.candidates(t, maxCandidates)...)
+	}
+	// Load only the bins of the message and its candidates.
+	s.findBuckets(t, `AND b.id IN (SELECT bin FROM {states} WHERE seq = ANY($2))`, seqs)
+	found := s.summaries(t, []int64{m.seq})
+	if len(found) == 0 {
+		return Summary{}, nil, messageNotFound(t, m.seq)
+	}
+	candidates := seqs[1:]
+	if len(candidates) == 1 && candidates[0] == m.seq { // no other message has the id
+		return found[0], candidates, nil
+	}
+	// Have the search test these candidates, and read the index no more.
+	s.pending = candidates
+	s.indexCursor = 0
+	return found[0], s.take(t, maxFound), nil
+}
+
+// findRelated finds Twins and Earlier, given the messages with the same id.
+func (m *Message) findRelated(t *tx, parsed *parsedMessage, sameID []int64) {
+	replay, _ := parseReplayID(parsed.entry.ReplayID)
+	var others []storedMessage
+	if rest := slices.DeleteFunc(slices.Clone(sameID), func(seq int64) bool { return seq == parsed.seq }); len(rest) > 0 {
+		others, _ = loadBatch(t, rest)
+	}
+	for _, other := range parseMessages(others) {
+		if other.sameFailureKey() == parsed.sameFailureKey() && bytes.Equal(other.Message.Body, parsed.Message.Body) {
+			m.Twins = append(m.Twins, other.seq)
+		}
+	}
+	// When a replayed copy fails again, its number is stored in the column "again" of the plan's item for the earlier
+	// message. That earlier message has the same id, or is the one that the replay id names.
+	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, replay.seq)), parsed.seq)
+}
+
+// sameFailureKey returns a key that is equal for two stored copies of the same failure. It has the message's id and
+// queue. For a replayed copy it also has the number of the message that was replayed, but not the plan, because two
+// plans may have sent the same stored message.
+func (m *parsedMessage) sameFailureKey() [3]string {
+	replay := m.entry.ReplayID
+	if id, fromPlan := parseReplayID(replay); fromPlan {
+		replay = fmt.Sprint(id.seq)
+	}
+	return [3]string{m.id(), m.entry.OriginQueue, replay}
+}
+
+func messageNotFound(t *tx, number int64) error {
+	if number > 0 && number <= t.Counters[counterGrouped] && t.scope == nil {
+		return errorf(ErrNotFound, "retention has removed message %d: see holdfast audit", number)
+	}
+	return errorf(ErrNotFound, "there is no message %d", number)
+}
+
+// The console's pages refresh themselves, so a list reads only this many bytes of one body, and of all its bodies. The
+// limits apply both before and after decoding.
+const (
+	maxListedBody  = columns.MaxBody
+	maxListedBytes = 2 << 20
+)
+
+// Fields returns the values of listed messages by number and field, such as body.customer.id, header.tenant or type.
+// Hidden values are masked, and messages outside the store's scope are left out. The values of a message are nil if it
+// is larger than 256 KiB, or comes after the first 2 MiB.
+func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[string]string, error) {
+	rows := map[int64]columns.Row{}
+	var loaded []storedMessage
+	var rules redact.Rules
+	err := ms.db.read(ctx, "reading fields", func(t *tx) error {
+		var seqs []int64
+		bytesLeft := maxListedBytes
+		for _, m := range listed {
+			if !t.scope.has(Source{m.Broker, m.Queue}) {
+				continue
+			}
+			rows[m.Number] = nil
+			if m.Size <= min(bytesLeft, maxListedBody) {
+				seqs = append(seqs, m.Number)
+				bytesLeft -= m.Size
+			}
+		}
+		var inScope []int64
+		// The two queries may share a round trip.
+		t.Together(func() { inScope = seqsInScope(t, seqs) }, func() { loaded = loadMessages(t, seqs) })
+		loaded = slices.DeleteFunc(loaded, func(m storedMessage) bool { return !slices.Contains(inScope, m.seq) })
+		rules = loadPolicy(t).Hide.rules()
+		return nil
+	})
+	// Decoding may inflate a body, so the limit applies again. Like a list, this begins with the newest message.
+	bytesLeft := maxListedBytes
+	for i := len(loaded) - 1; i >= 0 && bytesLeft > 0; i-- {
+		row, decodedBytes := parseMessages(loaded[i : i+1])[0].fieldValues(rules)
+		rows[loaded[i].seq] = row
+		bytesLeft -= decodedBytes
+	}
+	return rows, err
+}
+
+// seqsInScope returns those of the messages that the caller may see. It goes by the stored queue of each, because a
+// caller of [Messages.Fields] may have made up the queue in a Summary.
+func seqsInScope(t *tx, seqs []int64) (inScope []int64) {
+	if t.scope == nil {
+		return seqs
+	}
+	var seq int64
+	var source Source
+	t.Each(`SELECT s.seq, p.broker, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {places} p ON p.id = b.place WHERE s.seq = ANY($1)`,
+		sqlArgs{seqs}, sqlArgs{&seq, &source.Broker, &source.Queue}, func() {
+			if t.scope.has(source) {
+				inScope = append(inScope, seq)
+			}
+		})
+	return inScope
+}
+
+// Sample returns the [Messages.Fields] of the newest 200 messages that match, and whether there may be more.
+func (ms Messages) Sample(ctx context.Context, f Filter) (rows map[int64]map[string]string, more bool, err error) {
+	found, err := ms.List(ctx, f, Paging{Size: columns.SampleSize})
+	if err != nil {
+		return nil, false, err
+	}
+	rows, err = ms.Fields(ctx, found.Items)
+	return rows, found.Next != 0, err
+}
+
+// fieldValues returns the masked values of the message by field, and the size of its decoded body.
+func (m *parsedMessage) fieldValues(rules redact.Rules) (row columns.Row, decodedBytes int) {
+	return columns.Read(m.Stored, &m.entry, rules)
+}
+
+// Compared explains why some listed messages match f, for the sample of a preview. It returns, by number, the values
+// that f compares, as in `body.tenant is "south"`. In a short list it adds a field that identifies each message, such
+// as body.order_id. It shows no hidden value, and nothing outside [Store.WithBodiesOf].
+func (ms Messages) Compared(ctx context.Context, f Filter, listed []Summary) (map[int64]string, error) {
+	const maxIdentified = 10
+	values, err := ms.comparedByFilter(ctx, f, listed)
+	if err != nil || len(listed) == 0 || len(listed) > maxIdentified {
+		return values, err
+	}
+	// Read the fields only in the queues whose bodies the caller may see.
+	withBodies := storeOn(ms.db).WithinSources(ms.db.bodies.has)
+	rows, err := withBodies.Messages.Fields(ctx, listed)
+	idField := columns.Identifier(rows)
+	for number, row := range rows {
+		isShownAlready := strings.Contains(values[number], idField+" is") // the filter compares this field
+		if row[idField] != "" && !isShownAlready {
+			values[number] = joinPresent("; ", values[number], idField+" is "+columns.Cell(row, idField))
+		}
+	}
+	return values, err
+}
+
+// comparedByFilter is [Messages.Compared] without the identifying field.
+func (ms Messages) comparedByFilter(ctx context.Context, f Filter, listed []Summary) (map[int64]string, error) {
+	values := map[int64]string{}
+	root := &filter.Node{Children: f.parts()}
+	if len(listed) == 0 || !root.Contains(readsValues) {
+		return values, nil
+	}
+	err := ms.db.read(ctx, "reading compared values", func(t *tx) error {
+		s, err := newSearch(t, "state:all")
+		if err != nil {
+			return err
+		}
+		// The values are shown, so credentials within them must be masked too.
+		s.printsValues = true
+		for _, m := range listed {
+			s.eachVisible(t, []int64{m.Number}, func(seq int64, b *namedBin, visible *filter.Message) {
+				if t.bodies.has(b.source()) {
+					values[seq] = visible.Compared(root)
+				}
+			})
+		}
+		return nil
+	})
+	return values, err
 }

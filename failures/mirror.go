@@ -3,14 +3,21 @@ package failures
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"maps"
+	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 )
 
 // A [Mirror] lets people search, group and replay failed messages without moving them into a failure store for good. It
@@ -279,4 +286,291 @@ func (m *Mirror) readAll(ctx context.Context, findErr error, request refreshRequ
 	if err != nil {
 		m.problem = err.Error()
 	}
+}
+
+// mirroredQueue is one queue of a [Mirror]. It keeps the copies of that queue's messages in the temporary store up to
+// date.
+type mirroredQueue struct {
+	Intake
+	mirror *Mirror
+	driver broker.Sifter
+	logger *slog.Logger
+	scanMu sync.Mutex // held during a scan, because two scans would hide messages from each other
+
+	countedAt time.Time // when it was last counted; only the goroutine of [Mirror.readLoop] uses this
+
+	mu    sync.Mutex
+	state mirrorState
+}
+
+type mirrorState struct {
+	MirrorQueue
+	source         MirrorSource // from the last listing
+	watchUntil     time.Time    // until then, the mirror polls the queue for changes after a replay
+	removedAt      time.Time    // when a plan last took messages out of the queue
+	lastReadFailed bool
+	bytes          int // the size of its copies
+}
+
+func (s mirrorState) mayHaveLiveWork() bool { return s.source.Check != nil }
+
+func (q *mirroredQueue) update(change func(*mirrorState)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	change(&q.state)
+}
+
+func (q *mirroredQueue) snapshot() mirrorState {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.state
+}
+
+// extendWatch has [mirroredQueue.watchForFailedReplays] poll the queue for as long as a replay may wait for failures,
+// in one step of its [Trial].
+func (q *mirroredQueue) extendWatch() {
+	q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
+}
+
+// watchForFailedReplays looks for replayed messages that have failed again, for a while after a replay. It reads the
+// queue if that may have changed. Then it records that the queue is watched: only while it is does a [Trial] take the
+// lack of failures for success. If a read has side effects, it does nothing.
+func (q *mirroredQueue) watchForFailedReplays(ctx context.Context) {
+	state := q.snapshot()
+	if time.Now().After(state.watchUntil) {
+		return
+	}
+	described, err := readcost.Inspect(ctx, q.driver, q.queue)
+	if err != nil {
+		return
+	}
+	if sideEffect, _ := state.source.sideEffect(ctx, described); sideEffect != "" {
+		return
+	}
+	if described.Messages != state.Messages || described.Approximate || state.lastReadFailed {
+		q.refresh(ctx, readRequest{})
+	}
+	if q.snapshot().lastReadFailed {
+		return
+	}
+	// seen_at records that the queue is watched.
+	_ = q.db.write(ctx, "reporting", func(t *tx) error { // if this fails, a trial only waits longer
+		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.Now), q.queueID)
+		return nil
+	})
+}
+
+// sideEffect says, for people, what browsing the queue does to it, and whether a person must accept that first.
+func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text string, needsConsent bool) {
+	kind := readcost.AnyQueue
+	if s.Parked {
+		kind = readcost.OwnQueue
+	}
+	var effects []string
+	if q.Consumers > 0 && !s.Parked {
+		effects = append(effects, "somebody consumes it, and browsing takes its messages away for a moment")
+		needsConsent = true
+	}
+	cost := q.Cost(ctx, kind)
+	switch {
+	case s.Free: // the driver's cost does not apply: see [MirrorSource].Free
+	case cost.NeedsConsent():
+		effects = append(effects, cost.WithRemedy(cost.Warning()))
+		needsConsent = true
+	case cost.Warning() != "":
+		effects = append(effects, cost.Warning())
+	case cost.Effect != "" && q.Approximate: // on a broker that counts only approximately, each scan is slow
+		effects = append(effects, cost.Effect)
+	}
+	return strings.Join(effects, "; "), needsConsent
+}
+
+// sideEffectKey names the setting that has a queue's side effect, for the plans that would scan it.
+func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
+
+// withScanDigest returns m with a digest that is the same in every scan. The digest leaves out what a scan may change,
+// such as the broker's delivery counts. Messages with equal digests are interchangeable.
+func withScanDigest(m *broker.Stored) incomingMessage {
+	stable := *m
+	message := *m.Message
+	message.Headers = maps.Clone(message.Headers)
+	maps.DeleteFunc(message.Headers, func(name string, _ any) bool {
+		return oneOf(name, "x-delivery-count", "x-acquired-count", "googclient_deliveryattempt", "x-amqp-1.0-properties")
+	})
+	stable.Message = &message
+	stable.Native = nil
+	stable.Ref = ""
+	message.Attempt = 0
+	in := newIncomingMessage(&stable, envelope.Append(nil, &stable))
+	in.Stored = m
+	in.envelope = nil // it was that of the stripped message
+	return in
+}
+
+// readAllowance is how much one read may copy.
+type readAllowance struct{ messages, bytes int }
+
+// roomFor returns how much a read of q may copy. Only the long-lived mirror of [Server.NewMirror] has limits, which all
+// its queues share.
+func (m *Mirror) roomFor(q *mirroredQueue) readAllowance {
+	if !m.unattended {
+		return readAllowance{math.MaxInt, math.MaxInt}
+	}
+	room := readAllowance{maxCopiedMessages, maxCopiedBytes}
+	for _, other := range m.allQueues() {
+		if s := other.snapshot(); other != q {
+			room.messages -= s.Read
+			room.bytes -= s.bytes
+		}
+	}
+	return room
+}
+
+// copySize estimates the bytes that a stored copy of m takes. It includes the headers, which may have a stack trace.
+func copySize(m *broker.Stored) int {
+	size := len(m.Message.Body)
+	for name, value := range m.Message.Headers {
+		switch value := value.(type) {
+		case string:
+			size += len(name) + len(value)
+		case []byte:
+			size += len(name) + len(value)
+		default:
+			size += len(name) + len(fmt.Sprint(value))
+		}
+	}
+	return size
+}
+
+// MirrorStatus sums up the queues of a [Mirror].
+type MirrorStatus struct {
+	Reading    bool          `json:"reading"`
+	Messages   int           `json:"messages"`
+	Read       int           `json:"read"`
+	Newer      int           `json:"newer,omitempty"`
+	ReadAt     time.Time     `json:"read_at,omitzero"`  // of the queue that was read longest ago
+	Incomplete int           `json:"incomplete"`        // how many queues may lack messages in the copy
+	Problem    string        `json:"problem,omitempty"` // why the last refresh could not list the queues
+	Queues     []MirrorQueue `json:"queues"`
+
+	// Unread has texts for people about what is missing from Queues. Each entry counts towards Incomplete.
+	Unread []string `json:"not_read,omitempty"`
+}
+
+// MirrorQueue says how old and how complete the copy of one queue is.
+type MirrorQueue struct {
+	Broker   string    `json:"broker,omitempty"`
+	Queue    string    `json:"queue"`
+	Messages int       `json:"messages"` // in the queue, as of the last read
+	Read     int       `json:"read"`     // in the copy
+	ReadAt   time.Time `json:"read_at,omitzero"`
+
+	// Newer is how many messages have come since the last read. It is only counted during a [Mirror.Visit].
+	Newer int `json:"newer,omitempty"`
+
+	// Live is how many of Messages the last read has left out, because they have no record of a failure and may be live
+	// work.
+	Live int `json:"live,omitempty"`
+
+	// SideEffect is what a read costs. NeedsConsent is true if a refresh skips the queue for that reason.
+	SideEffect   string `json:"side_effect,omitempty"`
+	NeedsConsent bool   `json:"needs_consent,omitempty"`
+
+	// Problem says why messages may be missing.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Status says how complete the copies are. It asks neither the broker nor the database.
+func (m *Mirror) Status() MirrorStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := MirrorStatus{Reading: m.pendingRefreshes > 0, Problem: m.problem}
+	for _, c := range m.brokers {
+		if c.Unread != nil {
+			s.Unread = append(s.Unread, c.Unread()...)
+		}
+	}
+	s.Incomplete = len(s.Unread)
+	for _, queue := range m.queues {
+		q := queue.snapshot().MirrorQueue
+		s.Queues = append(s.Queues, q)
+		s.Messages += q.Messages
+		s.Read += q.Read
+		if q.Live == 0 { // in a queue with live work, new messages are no sign of new failures
+			s.Newer += q.Newer
+		}
+		awaitsConsent := q.NeedsConsent && q.Read < q.Messages
+		if awaitsConsent || q.Problem != "" {
+			s.Incomplete++
+		}
+		isOlder := !q.ReadAt.IsZero() && q.ReadAt.Before(s.ReadAt)
+		if s.ReadAt.IsZero() || isOlder {
+			s.ReadAt = q.ReadAt
+		}
+	}
+	return s
+}
+
+// forwardAudit copies people's actions from the mirror's temporary audit log to the lasting log of the server that has
+// made the mirror (see [Server.NewMirror]). It does so each second, and once more when ctx ends.
+func (m *Mirror) forwardAudit(ctx context.Context) {
+	var forwardedUpTo int64
+	for wait.Sleep(ctx, time.Second) {
+		// An error can be ignored: the next round tries again, and the server reports a database that fails.
+		forwardedUpTo, _ = m.forwardEvents(ctx, forwardedUpTo)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
+	defer cancel()
+	if _, err := m.forwardEvents(ctx, forwardedUpTo); err != nil {
+		m.server.tasks.Logger.Warn("holdfast: the audit log lacks the last actions in the console", "error", err)
+	}
+}
+
+// forwardEvents forwards the events after a number, except for the store's own. It returns the number of the last one
+// that is forwarded.
+func (m *Mirror) forwardEvents(ctx context.Context, after int64) (int64, error) {
+	var events []eventWithSources
+	err := m.store.db.read(ctx, "reading the audit log", func(t *tx) error {
+		events = nil
+		for _, e := range eventsInScope(t, queryEvents(t, `seq > $1 AND actor <> $2 ORDER BY seq`, after, systemAct.By)) {
+			events = append(events, eventForServerLog(t, e))
+		}
+		return nil
+	})
+	if err != nil || len(events) == 0 {
+		return after, err
+	}
+	err = m.store.db.lasting().write(ctx, "writing the audit log", func(t *tx) error {
+		for _, e := range events {
+			Act{By: e.Actor, Why: e.Why}.auditFor(t, e.sources, e.Event)
+		}
+		return nil
+	})
+	if err != nil {
+		return after, err
+	}
+	return events[len(events)-1].Number, nil
+}
+
+// eventForServerLog returns the form of an event for the server's log. That store does not have the mirror's plans and
+// groups, so their ids go into Detail. Unless the event concerns exactly one queue, it names none, and only people who
+// have all queues see it.
+func eventForServerLog(t *tx, e Event) eventWithSources {
+	var sources []Source
+	if e.Broker != "" {
+		sources = []Source{{e.Broker, e.Queue}}
+	}
+	if p, err := findPlan(t, e.Plan); err == nil {
+		sources = p.sources(t)
+		e.Detail = joinPresent(": ", fmt.Sprintf("plan %d, to %s %d", p.ID, p.Kind, p.Total), e.Detail)
+	}
+	if e.Group != "" {
+		e.Detail = joinPresent(": ", "group "+e.Group, e.Detail)
+	}
+	forwarded := eventWithSources{Event: Event{Number: e.Number, Actor: e.Actor, Action: e.Action, Count: e.Count, Why: e.Why, Detail: e.Detail}}
+	if len(sources) == 1 {
+		forwarded.Queue = sources[0].Queue
+		forwarded.sources = sources
+	}
+	return forwarded
 }

@@ -3,13 +3,20 @@ package failures
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"maps"
 	"math"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
@@ -168,4 +175,253 @@ func (ms *mirrorSender) removeCopies(ctx context.Context, brokerName string, che
 			q.extendWatch() // has the queue read again, so that the removed messages leave the store too
 		}
 	}
+}
+
+// planScan is one scan of a queue. It looks for the originals of a plan's batch, and has the driver replay or drop
+// each. The driver removes a replayed message once its copy is confirmed. The scan recognises a message by its digest:
+// see [withScanDigest]. Equal messages have the same digest, so several items of the batch may share one.
+type planScan struct {
+	sender  *mirrorSender
+	queue   *mirroredQueue
+	plan    *batchPublisher
+	checker *moves.Checker
+	batch   *reservedBatch
+	wanted  map[string][]int // the items that it has not found yet, as indexes into the batch, by digest
+	stopped bool             // pick has ended the scan before the end of the queue
+
+	mu          sync.Mutex
+	picked      map[string][]int // the items that were handed to the driver, and not reported as failed
+	pickedCount int
+}
+
+// run scans the queue, and sets the outcomes of its items in the batch.
+func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
+	driver := q.driver
+	if s.sendsOtherVersions() {
+		driver = sift.EditingSifter{Sifter: driver}
+	}
+	result, err := driver.Sift(ctx, q.queue, broker.SiftOptions{Failed: s.recordFailure, Paced: s.plan.Rate > 0}, s.pick)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	removed := result.Copied + result.Dropped
+	q.update(func(state *mirrorState) {
+		state.Messages = max(0, state.Messages-removed)
+		state.Read = max(0, state.Read-removed)
+		if removed > 0 {
+			state.removedAt = time.Now()
+		}
+	})
+	if removed == s.pickedCount {
+		s.setOutcomes(s.picked, nil)
+	} else { // the driver does not say which have left, so all are in doubt
+		s.checker.ForgetSent()
+		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which are left: %v", removed, s.pickedCount, q.queue, err))
+	}
+	// The items that are still wanted were not found, and so were certainly not sent.
+	switch {
+	case err != nil: // not wrapped, because an ErrUnknown would put these items in doubt
+		s.setOutcomes(s.wanted, errorf(ErrConflict, "%s: %v", q.queue, err))
+	case !s.stopped:
+		s.setOutcomes(s.wanted, refusal("it is no longer in its queue, or another client has it"))
+	}
+	return err
+}
+
+func (s *planScan) setOutcomes(items map[string][]int, outcome error) {
+	for _, indexes := range items {
+		for _, i := range indexes {
+			s.batch.outcomes[i] = outcome
+		}
+	}
+}
+
+// pick tells the driver what to do with one message of the scan. The zero action leaves it in the queue.
+func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+	digest := withScanDigest(m).digest
+	indexes := s.wanted[digest]
+	s.stopped = len(s.wanted) == 0 || s.plan.halted.Load()
+	if !s.stopped && len(indexes) > 0 {
+		mayGoOn := s.sender.awaitTurn(ctx, &s.plan.halted)
+		s.stopped = !mayGoOn
+	}
+	if s.stopped {
+		return broker.Action{Verb: broker.VerbStop}, nil
+	}
+	if len(indexes) == 0 {
+		return broker.Action{}, nil
+	}
+	s.wanted[digest] = indexes[1:]
+	if len(indexes) == 1 {
+		delete(s.wanted, digest)
+	}
+	item := s.batch.items[indexes[0]]
+	planned := storedMessage{Stored: s.editable(m), seq: item.seq, original: s.sender.originals[item.seq]}
+	action, toSend, err := s.plan.checkedAction(ctx, s.queue.brokerName, planned, m)
+	if err == nil && s.plan.Kind == Replay && sanitize(action.Target.Queue, maxLine) != s.plan.Targets[item.target].Queue {
+		s.checker.Failed(m) // the checker has admitted it, and would count it as sent
+		err = refusal("it would now go to another queue than in the preview")
+	}
+	if isRefusal(err) {
+		s.batch.outcomes[indexes[0]] = err
+		return broker.Action{}, nil
+	}
+	if err != nil {
+		s.batch.outcomes[indexes[0]] = errorf(ErrConflict, "%v", err)
+		return broker.Action{}, err
+	}
+	s.prepareCopy(ctx, item, m, toSend, action)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.picked[digest] = append(s.picked[digest], indexes[0])
+	s.pickedCount++
+	return action, nil
+}
+
+// sendsOtherVersions reports whether the plan may send something other than the message in the queue: an edited
+// version, or the original of an edited copy.
+func (s *planScan) sendsOtherVersions() bool { return s.plan.edits() || s.plan.FromOriginals > 0 }
+
+// editable returns m, or a copy of it if the plan has an [Edit]. An edit works in place, but the scan still needs the
+// original.
+func (s *planScan) editable(m *broker.Stored) *broker.Stored {
+	if s.plan.Edit == nil {
+		return m
+	}
+	copied := *m
+	// The same body, and a copy of the headers.
+	copied.Message = content.Edited(m.Message, m.Message.Body, map[string]any{})
+	maps.Copy(copied.Message.Headers, m.Message.Headers)
+	return &copied
+}
+
+// prepareCopy puts the edited message, toSend, in place of m, so that the driver sends that. It also asks for a report
+// on the copy if the target's consumer uses Holdfast. That is known if Holdfast has parked m, or another message of the
+// same target.
+func (s *planScan) prepareCopy(ctx context.Context, item planItem, m, toSend *broker.Stored, action broker.Action) {
+	if s.sendsOtherVersions() {
+		m.Message = toSend.Message
+	}
+	if s.plan.Kind != Replay {
+		return
+	}
+	wasParked := m.Capture != nil && m.Capture.Reason != ""
+	targetUsesHoldfast := s.plan.Targets[item.target].Ours || wasParked
+	if targetUsesHoldfast {
+		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, action)
+	}
+}
+
+// recordFailure is called by the driver for a picked message that it could not move.
+func (s *planScan) recordFailure(m *broker.Stored, err error) {
+	s.checker.Failed(m)
+	digest := withScanDigest(m).digest
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if indexes := s.picked[digest]; len(indexes) > 0 {
+		last := len(indexes) - 1
+		s.batch.outcomes[indexes[last]] = err
+		s.picked[digest] = indexes[:last]
+		s.pickedCount--
+	}
+}
+
+// mirrorOutcomes collects the consumers' reports on the copies that the plans of a [Mirror] replay. A failure store has
+// a queue for such reports, but that queue would outlive the temporary mirror. So the mirror listens as replay --wait
+// does, by a [broker.Watcher].
+//
+// A watcher listens for one value of [broker.HeaderReplayID]. All copies of a plan therefore share that value, and the
+// [replayID] that names a single copy goes into [broker.HeaderWatched] instead.
+type mirrorOutcomes struct {
+	stopFuncs sync.Map // by broker name and shared id: the func() that ends the watch, or nil if that could not begin
+
+	lastErrors sync.Map // by broker name: the error of the last request to watch, which may be nil
+
+	mu      sync.Mutex
+	pending []broker.News // reports that are not recorded yet
+}
+
+// canWatch reports whether reports may arrive from a broker. Only a missing feature or permission rules that out,
+// because any other error may pass.
+func (o *mirrorOutcomes) canWatch(b *Broker) bool {
+	_, isWatcher := b.unwrapped().(broker.Watcher)
+	last, _ := o.lastErrors.Load(b.Name)
+	err, _ := last.(error)
+	return isWatcher && !errors.Is(err, broker.ErrPermission)
+}
+
+// watch asks for the outcome of the copy that the action sends. It begins to watch at a plan's first copy, and sets the
+// copy's headers. If the broker does not allow watching, the plan hears of no success, and can only wait for failures.
+func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, logger *slog.Logger) {
+	watcher, can := b.unwrapped().(broker.Watcher)
+	if !can {
+		return
+	}
+	copyID, _ := a.Stamp[broker.HeaderReplayID].(string)
+	sharedID, _, _ := strings.Cut(copyID, ".") // the plan and its secret, without the message's number
+	stop, hasTried := o.stopFuncs.Load([2]string{b.Name, sharedID})
+	if !hasTried {
+		var err error
+		stop, err = watcher.Watch(context.WithoutCancel(ctx), sharedID, o.add)
+		o.lastErrors.Store(b.Name, err)
+		if err != nil {
+			stop = nil
+			logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
+		}
+		o.stopFuncs.Store([2]string{b.Name, sharedID}, stop)
+	}
+	if stop != nil {
+		a.Stamp[broker.HeaderReplayID] = sharedID
+		a.Stamp[broker.HeaderWatched] = copyID
+	}
+}
+
+func (o *mirrorOutcomes) add(n broker.News) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	// There is room for as many reports as a plan can have messages. A watcher's callback must not block, so any
+	// further report is dropped.
+	if len(o.pending) < MaxPlan {
+		o.pending = append(o.pending, n)
+	}
+}
+
+func (o *mirrorOutcomes) nextBatch() []broker.News {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	batch := o.pending[:min(len(o.pending), batchLimits.Messages)]
+	o.pending = o.pending[len(batch):]
+	return batch
+}
+
+// record writes the pending reports to the store, until ctx ends.
+func (o *mirrorOutcomes) record(ctx context.Context, m *Mirror) {
+	tracker := &outcomeTracker{store: m.store}
+	for ctx.Err() == nil {
+		batch := o.nextBatch()
+		if len(batch) == 0 {
+			wait.Sleep(ctx, pollInterval)
+			continue
+		}
+		// It only fails when ctx ends.
+		_ = m.server.tasks.RetryUntilDone(ctx, task{name: "recording outcomes"}, func() error { return tracker.recordReceipts(ctx, batch) })
+	}
+}
+
+func (o *mirrorOutcomes) close() {
+	for _, stop := range o.stopFuncs.Range {
+		if stop, watching := stop.(func()); watching {
+			stop()
+		}
+	}
+}
+
+// copyID returns the replay id that names this copy alone, or "" if it has none. The copy of a mirror's plan has it in
+// a header of its own: see [mirrorOutcomes].
+func (m *parsedMessage) copyID() string {
+	if watchedID, _ := m.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(watchedID, m.entry.ReplayID+".") {
+		return watchedID
+	}
+	return m.entry.ReplayID
 }

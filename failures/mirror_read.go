@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -278,4 +279,280 @@ func removeCopies(t *tx, candidates []int64) {
 	}
 	change.apply(t)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(seqs)))
+}
+
+// The copies of a [Mirror] may be outdated. This section renews the copies of a few queues for a caller who waits for
+// them: an alarm that names its error, or the question before a replay. It reads only where that is harmless.
+
+// sampleRequest asks [Mirror.readLoop] to bring the copies of some queues up to date, where that is harmless.
+type sampleRequest struct {
+	brokerName string
+	queues     []string
+	done       chan []int64 // gets the ids of the queues whose copies are then current
+
+	// byPerson has a queue read however long it is. A read for an alarm skips long queues, because each alarm repeats
+	// it.
+	byPerson bool
+}
+
+// ReadIfHarmless brings the copies of some queues of one broker up to date, however long they are. It leaves out a
+// queue whose read has any side effect, or that may have live work. It waits for the reads, which go on if ctx ends
+// first. [Mirror.Status] then says what the copy lacks.
+func (m *Mirror) ReadIfHarmless(ctx context.Context, brokerName string, queues []string) {
+	m.awaitSample(ctx, sampleRequest{brokerName: brokerName, queues: queues, byPerson: true})
+}
+
+// sampleErrors returns the most frequent error among the newest dead letters of an incident, for its notification.
+// sampleSize is how many to look at. If ctx ends, it returns nothing, and the read goes on.
+func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, sampleSize int64) (sample errorSample) {
+	queueIDs := m.awaitSample(ctx, sampleRequest{brokerName: e.Sources[0].Broker, queues: e.DeadLetterQueues})
+	if len(queueIDs) == 0 {
+		return sample
+	}
+	_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // if this fails, the alarm names no error
+		if group, isAtLeastHalf := mostFrequentRecentGroup(t, queueIDs, e, sampleSize); group != "" {
+			t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
+			sample.isAtLeastHalf = isAtLeastHalf
+		}
+		return nil
+	})
+	return sample
+}
+
+// awaitSample sends a request, and returns the ids of the queues whose copies are current. It returns nil if ctx ends
+// first.
+func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (current []int64) {
+	request.done = make(chan []int64, 1)
+	select {
+	case m.samples <- request:
+	case <-ctx.Done():
+		return nil
+	}
+	select {
+	case current = <-request.done:
+	case <-ctx.Done():
+	}
+	return current
+}
+
+// answerSample answers a [sampleRequest].
+func (m *Mirror) answerSample(ctx context.Context, request sampleRequest) {
+	// The mirror inside serve gets its list of queues from the server, which reports its own errors. Any other mirror
+	// would have to list the whole broker, so it keeps its list.
+	if m.unattended {
+		_ = m.findQueues(ctx)
+	}
+	var current []int64
+	for _, q := range m.allQueues() {
+		if q.brokerName != request.brokerName || !slices.Contains(request.queues, q.queue) {
+			continue
+		}
+		described, counted := q.count(ctx)
+		switch {
+		case !counted: // do not read it; its copy may still be recent enough
+		case request.byPerson:
+			q.readIfOutdated(ctx, described)
+		case !q.wasJustRead():
+			q.readUnattended(ctx, described)
+		}
+		if q.wasJustRead() {
+			current = append(current, q.queueID)
+		}
+	}
+	if m.store.CatchUp(ctx) != nil {
+		current = nil
+	}
+	request.done <- current
+}
+
+// readIfOutdated reads a queue of any length whose copy is outdated, unless the read has a side effect, or the queue
+// may have live work.
+func (q *mirroredQueue) readIfOutdated(ctx context.Context, described readcost.Queue) {
+	state := q.snapshot()
+	isOutdated := described.Messages != state.Messages || state.Newer > 0 || state.lastReadFailed
+	if isOutdated && !state.mayHaveLiveWork() && described.IsHarmlessToRead(ctx) {
+		q.refresh(ctx, readRequest{})
+	}
+}
+
+// wasJustRead reports whether the copy is complete and a few seconds old. An alarm may have several receivers, and one
+// read then serves them all.
+func (q *mirroredQueue) wasJustRead() bool {
+	s := q.snapshot()
+	return time.Since(s.ReadAt) <= deadLetterTitleTimeout && s.Problem == "" && !s.NeedsConsent
+}
+
+// mostFrequentRecentGroup returns the most frequent group among the newest waiting messages of some queues, and whether
+// at least half of them have it. For a team's incident it does not count the messages of other teams, which a shared
+// queue may have.
+func mostFrequentRecentGroup(t *tx, queueIDs []int64, e *incident.Entry, sampleSize int64) (id string, isAtLeastHalf bool) {
+	var groups, queues []string
+	var group, queue string
+	t.Each(`SELECT g.root, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id
+		WHERE b.place = ANY($1) AND s.state = 'waiting' ORDER BY s.seq DESC LIMIT $2`, sqlArgs{queueIDs, sampleSize}, sqlArgs{&group, &queue}, func() {
+		groups = append(groups, group)
+		queues = append(queues, queue)
+	})
+	counts := map[string]int64{}
+	for i, group := range groups {
+		if e.Team == "" || t.teamOf(Source{e.Sources[0].Broker, queues[i]}) == e.Team {
+			counts[group]++
+		}
+	}
+	return mostFrequent(counts)
+}
+
+// This section has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues,
+// to show that the copies are outdated. The mirror inside holdfast serve, which is called unattended, also reads them
+// again, where that is harmless.
+
+const (
+	// A mirror counts its queues every recountInterval, until visitDuration after a visit.
+	recountInterval = 10 * time.Second
+	visitDuration   = 30 * time.Second
+	maxRecounted    = 200 // queues in one round
+
+	// rereadPause is the least time between the reads of a queue for an open page, because each read hides messages
+	// from other readers for a moment.
+	rereadPause = time.Minute
+
+	// These bound the mirror of [Server.NewMirror].
+	maxUnattendedMessages = 10_000    // messages in a queue that it reads without a person's request
+	maxCopiedMessages     = 100_000   // in all its queues together
+	maxCopiedBytes        = 256 << 20 // likewise
+)
+
+// NewMirror returns a mirror, and its temporary store, for failure queues whose messages the server leaves on the
+// broker. The server's notifications then name the errors in those queues. It exists for holdfast serve. Call it before
+// [Server.Run], and run the mirror too.
+//
+// copies must be a new database. Each Find must return at once. If the first broker has no Policy, the mirror takes
+// that of the server's [ServerConfig]. It does not read the policy that is stored in the server's database.
+func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...MirrorConfig) (*Mirror, *Store, error) {
+	if len(brokers) == 0 {
+		return nil, nil, errorf(ErrInvalid, "a mirror needs a broker")
+	}
+	if brokers[0].Policy == nil && s.policy != nil {
+		brokers = slices.Clone(brokers)
+		brokers[0].Policy = s.policy.forMirror()
+	}
+	m, err := newMirror(ctx, New(copies), brokers)
+	if err != nil {
+		return nil, nil, err
+	}
+	m.unattended = true
+	s.incidents.texts.mirror = m
+	s.restores.onlyWatches = true // tells the detector of restored backups that the server leaves messages on the broker
+	// Link the temporary store to the server's own, for [Store.Durable].
+	linked := m.store.db
+	linked.serverDB = &s.store.db
+	m.store = storeOn(linked)
+	return m, m.store, nil
+}
+
+// forMirror returns the policy without its retention of waiting messages, because a mirror must not forget what the
+// broker still has.
+func (p Policy) forMirror() *Policy {
+	var forEver time.Duration
+	p.KeepWaiting = forEver
+	p.Teams = slices.Clone(p.Teams)
+	for i := range p.Teams {
+		p.Teams[i].KeepWaiting = forEver
+	}
+	return &p
+}
+
+// Visit says that somebody is looking at the copy. The mirror then counts newer messages for a while. It does not
+// block.
+func (m *Mirror) Visit() { m.visitedAt.Store(time.Now().Unix()) }
+
+func (m *Mirror) isVisited() bool {
+	return time.Since(time.Unix(m.visitedAt.Load(), 0)) < visitDuration
+}
+
+// recount counts the queues to find out which copies are outdated, beginning with the one that was counted longest ago.
+// An unattended mirror also renews those copies, where that is harmless.
+func (m *Mirror) recount(ctx context.Context) {
+	if m.unattended {
+		_ = m.findQueues(ctx) // the list comes from the server, which reports its own errors
+	}
+	due := slices.DeleteFunc(slices.Clone(m.allQueues()), func(q *mirroredQueue) bool {
+		state := q.snapshot()
+		// An unattended mirror skips a queue if the server's own count shows no change.
+		return m.unattended && state.source.Messages == state.Messages && state.Newer == 0
+	})
+	slices.SortStableFunc(due, func(a, b *mirroredQueue) int { return a.countedAt.Compare(b.countedAt) })
+	began := time.Now()
+	for _, q := range due[:min(len(due), maxRecounted)] {
+		if time.Since(began) > recountInterval/2 { // a person's refresh may be waiting
+			break
+		}
+		described, counted := q.count(ctx)
+		state := q.snapshot()
+		if counted && described.Messages != state.Messages && time.Since(state.ReadAt) > rereadPause {
+			q.readUnattended(ctx, described)
+		}
+	}
+	_ = m.store.CatchUp(ctx) // groups the new copies; the mirror's server tries again, and reports an error
+}
+
+// count asks the broker how many messages the queue has, without taking any, and records how many are newer than the
+// copy. It reports false if it cannot count now.
+func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, counted bool) {
+	if !q.scanMu.TryLock() { // a plan's scan has some of the messages, so the count would be too low
+		return described, false
+	}
+	defer q.scanMu.Unlock()
+	q.countedAt = time.Now()
+	described, err := readcost.Describe(ctx, q.driver, q.queue)
+	if err != nil {
+		return described, false
+	}
+	q.recordCount(ctx, described)
+	return described, true
+}
+
+// recordCount records how many messages are newer than the copy. If the copy has just become outdated, or there is none
+// yet, it also records what a read would cost.
+func (q *mirroredQueue) recordCount(ctx context.Context, described readcost.Queue) {
+	before := q.snapshot()
+	count := described.Messages
+	// Some brokers cannot count without taking messages, so the server's count may be the better one.
+	if described.Approximate && q.mirror.unattended && !before.hasOutdatedCount() {
+		count = max(count, before.source.Messages)
+	}
+	newer := max(count-before.Messages, 0)
+	sideEffect := before.SideEffect
+	needsConsent := before.NeedsConsent
+	becameOutdated := newer > 0 && before.Newer == 0
+	if becameOutdated || before.ReadAt.IsZero() {
+		sideEffect, needsConsent = before.source.sideEffect(ctx, described)
+	}
+	q.update(func(s *mirrorState) {
+		s.Newer = newer
+		s.SideEffect = sideEffect
+		s.NeedsConsent = needsConsent
+	})
+}
+
+// hasOutdatedCount reports whether the server's count, source.Messages, may include messages that the mirror knows to
+// be gone. On Pub/Sub the next count is minutes away.
+func (s mirrorState) hasOutdatedCount() bool {
+	at := s.source.CountedAt
+	if at.IsZero() {
+		return false
+	}
+	return at.Before(s.removedAt) || at.Before(s.ReadAt)
+}
+
+// readUnattended lets an unattended mirror read a queue without a person's request, if the queue is small and the read
+// is harmless. It leaves alone a queue that may have live work.
+func (q *mirroredQueue) readUnattended(ctx context.Context, described readcost.Queue) {
+	if !q.mirror.unattended || q.snapshot().mayHaveLiveWork() {
+		return
+	}
+	isSmall := described.Messages <= maxUnattendedMessages && !described.Approximate
+	if isSmall && described.AllowsSample(ctx) {
+		q.refresh(ctx, readRequest{})
+	}
 }

@@ -3,9 +3,14 @@ package failures
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/periodic"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
@@ -156,4 +161,270 @@ func restoreNotifications(t *tx) (all []Notification) {
 		all = append(all, Notification{ID: id, Kind: incident.Restored, Text: strings.ToUpper(text[:1]) + text[1:], Link: "#books"})
 	}
 	return all
+}
+
+// survivorWait is how long a running server may need to send its next heartbeat after an outage of the database.
+const survivorWait = periodic.MaxRetryDelay + heartbeatInterval
+
+// restoreDetector notices that the store has gone back in time, as after a restore from a backup. restore.go has what
+// follows. There are three signs:
+//   - The tables or the file are a copy: see [saveIdentity].
+//   - At a server's start, the last heartbeat is old, and no clean stop has followed it. A backup of a store in use
+//     looks like that, but so does a crash, so this only raises a suspicion.
+//   - While a server runs, commits that it has seen vanish: see [failuredb.DB.WatchCommits].
+type restoreDetector struct {
+	db          database
+	onlyWatches bool // its server leaves messages on the broker: see [Server.NewMirror]
+}
+
+// atStart checks for a restore when a server starts, and begins to watch its commits. began is when the server began to
+// wait for its database.
+func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
+	d.db.WatchCommits(func(t *failuredb.Tx, loss failuredb.Loss) { recordLoss(&tx{Tx: t}, loss) })
+	if err := d.db.Standbys.Refresh(ctx); err != nil { // a suspicion depends on the timeline
+		return err
+	}
+	onCopy := func(t *tx) {
+		recordRestore(t, t.Counters[counterServedAt], systemActf("the tables or the file are a copy"))
+	}
+	if err := d.compareStorage(ctx, onCopy); err != nil {
+		return err
+	}
+	if d.db.Standbys.Possible() { // the database is PostgreSQL, which can fail over
+		if err := d.awaitSurvivingServer(ctx, began); err != nil {
+			return err
+		}
+	}
+	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
+		if from, why := d.suspicion(t, began); why != "" {
+			suspectRestore(t, from, why)
+		}
+		t.ForgetOldServers()
+		d.saveOnlyWatches(t)
+		return nil
+	})
+}
+
+func (d *restoreDetector) saveOnlyWatches(t *tx) {
+	switch {
+	case d.onlyWatches:
+		t.SetCounter(counterOnlyWatches, 1)
+	case t.Counters[counterOnlyWatches] != 0:
+		t.SetCounter(counterOnlyWatches, 0)
+	}
+}
+
+// suspicion judges the records of the servers that have not stopped cleanly. It says since when commits may be missing,
+// and why. why is "" if nothing suggests a loss.
+func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why string) {
+	if d.onlyWatches && !t.takesMessages() { // the store has no messages to lose
+		return time.Time{}, ""
+	}
+	timeline := d.db.Standbys.Timeline() // PostgreSQL raises this number at each failover
+	var last failuredb.Server            // the latest heartbeat that no stop has followed
+	for _, s := range t.Servers() {
+		if mayHaveLostCommits(t, s, timeline) {
+			return s.At, whyFailover
+		}
+		if s.At.After(last.At) {
+			last = s
+		}
+	}
+	if last.At.IsZero() {
+		return time.Time{}, ""
+	}
+	// If another server has run on after that heartbeat, it would have noticed a restore.
+	wasOutlived := timeOf(t.Counters[counterServedAt]).Sub(last.At) > outlivedAfter
+	if wasOutlived || d.isPromptRestart(t, last, timeline, began) {
+		return time.Time{}, ""
+	}
+	return last.At, whySilence
+}
+
+// isPromptRestart reports whether this server has followed so soon after the last heartbeat of a killed one that no
+// restore is suspected in between.
+func (d *restoreDetector) isPromptRestart(t *tx, last failuredb.Server, timeline int64, began time.Time) bool {
+	failedOver := last.Precedes(timeline)
+	limit := heartbeatTimeout
+	if failedOver && last.Coverage != failuredb.CoversAll {
+		// A server waits only that long for a standby. After that, the killed server may have gone on without the
+		// standby that is now the primary.
+		limit = failuredb.MaxStandbyWait
+	}
+	silence := t.Now.Sub(last.At)
+	// The time that this server has waited for its database does not count as silence. The exception is a PostgreSQL
+	// that was away without a failover, because it may have been down for a restore.
+	if !d.db.Standbys.Possible() || failedOver {
+		silence -= time.Since(began)
+	}
+	return silence <= limit
+}
+
+// awaitSurvivingServer delays a suspicion for up to survivorWait. After a slow switchover, another server may still be
+// running, and its heartbeat is only late. That server knows whether any of its commits are lost.
+func (d *restoreDetector) awaitSurvivingServer(ctx context.Context, began time.Time) error {
+	for end := time.Now().Add(survivorWait); ; {
+		why := ""
+		err := d.db.read(ctx, "checking for a restore", func(t *tx) error {
+			_, why = d.suspicion(t, began)
+			return nil
+		})
+		if err != nil || why == "" || time.Now().After(end) {
+			return err
+		}
+		wait.Sleep(ctx, pollInterval)
+	}
+}
+
+// acceptStorage stores the storage's present identity, so that a change of it, as by a rewrite of the tables, is not
+// taken for a restore at the next start. A running server may do that, because it would have noticed any lost commit.
+func (d *restoreDetector) acceptStorage(ctx context.Context) error {
+	return d.compareStorage(ctx, func(*tx) {})
+}
+
+// compareStorage stores the storage's present identity, and calls onCopy if the store had another.
+func (d *restoreDetector) compareStorage(ctx context.Context, onCopy func(*tx)) error {
+	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
+		if copied := saveIdentity(t, d.db); copied {
+			onCopy(t)
+		}
+		return nil
+	})
+}
+
+// recordLoss records a restore after a running server has found that commits have vanished.
+func recordLoss(t *tx, loss failuredb.Loss) {
+	if timeOf(t.Counters[counterRestoredAt]).After(loss.Until) && !restoreSuspected(t) {
+		// It is recorded already, as by another server.
+		return
+	}
+	from := t.Counters[counterServedAt]
+	if since := microsOf(loss.Since); since != 0 {
+		from = min(from, since)
+	}
+	recordRestore(t, from, systemActf("commits that a serve had seen have vanished"))
+}
+
+// saveIdentity stores the identity of the store's tables or file, and reports whether the store had another one. The
+// identity differs in a restored dump or a copied file. So it reveals a backup that was made after a clean stop, in which
+// the servers' heartbeats show nothing suspicious.
+func saveIdentity(t *tx, db database) (copied bool) {
+	identity := db.Identity(t.Tx)
+	if identity == "" { // the database has none
+		return false
+	}
+	copied = !oneOf(t.Counters[counterStorage], 0, identityChecksum(identity))
+	t.SetCounter(counterStorage, identityChecksum(identity))
+	return copied
+}
+
+// identityChecksum is never 0, which means that no identity is stored.
+func identityChecksum(identity string) int64 { return int64(crc32.ChecksumIEEE([]byte(identity))) + 1 }
+
+// Each running server keeps a record with its last heartbeat in the store, and removes it at a clean stop. A record
+// that stays behind means a crash, a failover or a restored backup, and may make the next server suspect a restore (see
+// [restoreDetector]). This section maintains these records. PostgreSQL's "timeline" is a number that rises when a
+// standby is promoted, so a new one shows a failover. A server's "coverage" says which of its commits wait for the
+// standbys.
+
+// outlivedAfter is how long one server must run after the last heartbeat of another, to show that the other has ended,
+// and that the store was not restored meanwhile.
+const outlivedAfter = 2*heartbeatInterval + time.Second
+
+// The reasons for a suspicion, as the audit log has them.
+const (
+	whySilence  = "a serve recorded no stop, and none followed soon: it was killed, it ended while the database was down, its stop did not reach the standby, or this is a backup"
+	whyFailover = "a serve ended during a failover, and the standby may have lacked its last commits"
+)
+
+// serverHistory is what a server remembers of its heartbeats. With it, the server keeps its own record in the store,
+// and removes those of the servers that it has outlived.
+type serverHistory struct {
+	own failuredb.Server // this server's last heartbeat
+
+	firstAt           time.Time // this server's first heartbeat
+	timelineSince     time.Time // when it first saw the present timeline
+	silentPredecessor bool      // see [serverHistory.hasSilentPredecessor]
+}
+
+// report records a heartbeat, or a clean stop if the server is not staying. It returns the new history, which the
+// caller keeps once t has committed.
+func (h serverHistory) report(t *tx, standbys *failuredb.Standbys, staying bool) serverHistory {
+	previous := h.own
+	h.own = failuredb.Server{ID: previous.ID, At: t.Now, Timeline: standbys.Timeline(), Coverage: standbys.Coverage()}
+	if h.firstAt.IsZero() {
+		h.firstAt = t.Now
+	}
+	if h.own.Timeline != previous.Timeline {
+		h.timelineSince = t.Now
+	}
+	h.checkFailover(t)
+	// Judge the others by the previous heartbeat. After an outage of the database all records are old, and their
+	// servers need time to renew them.
+	ranUntil := previous.At
+	if !staying { // a stop is recorded as a heartbeat that is too old for the server to count as running
+		ranUntil = t.Now
+		h.own.At = t.Now.Add(-failuredb.StopBackdating)
+	}
+	t.SetCounter(counterServedAt, microsOf(h.own.At))
+	t.SaveServer(h.own)
+	for id, s := range t.Servers() { // a stop is backdated, so it removes this server's own record too
+		if ranUntil.Sub(s.At) > outlivedAfter && !mayHaveLostCommits(t, s, h.own.Timeline) {
+			t.RemoveServer(id)
+		}
+	}
+	h.silentPredecessor = h.hasSilentPredecessor(t)
+	return h
+}
+
+// checkFailover suspects a restore if another server may have lost commits in a failover, and cannot notice that itself
+// because it has ended. It counts as ended if it has sent no heartbeat for heartbeatTimeout after the failover.
+func (h serverHistory) checkFailover(t *tx) {
+	if t.Now.Sub(h.timelineSince) <= heartbeatTimeout {
+		return
+	}
+	for id, s := range t.Servers() {
+		if id != h.own.ID && mayHaveLostCommits(t, s, h.own.Timeline) {
+			suspectRestore(t, s.At, whyFailover)
+			return
+		}
+	}
+}
+
+// hasSilentPredecessor reports whether a server has sent no heartbeat since this one started, but too recently before
+// that to count as ended.
+func (h serverHistory) hasSilentPredecessor(t *tx) bool {
+	for _, s := range t.Servers() {
+		if s.At.Before(h.firstAt) && t.Now.Sub(s.At) <= outlivedAfter {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitPredecessors delays a stop right after the start, until each earlier server has either sent a heartbeat or was
+// outlived. Otherwise the record of a killed server would stay, and the next start would suspect a restore.
+func (h serverHistory) awaitPredecessors(ctx context.Context, db database) {
+	ctx, cancel := context.WithTimeout(ctx, outlivedAfter)
+	defer cancel()
+	for silent := h.silentPredecessor; silent && wait.Sleep(ctx, pollInterval); {
+		err := db.read(ctx, "looking for other servers", func(t *tx) error {
+			silent = h.hasSilentPredecessor(t)
+			return nil
+		})
+		if err != nil {
+			return
+		}
+	}
+}
+
+// mayHaveLostCommits reports whether s has sent no heartbeat since a failover, and may have had commits that the
+// promoted standby lacks. With CoversFailures, a server waits for the standbys when it stores failures, but not when it
+// records the progress of a plan. So it is then only at risk while a plan sends.
+func mayHaveLostCommits(t *tx, s failuredb.Server, timeline int64) bool {
+	if !s.Precedes(timeline) || s.Coverage == failuredb.CoversAll {
+		return false
+	}
+	sends := func(p *planRecord) bool { return oneOf(p.Kind, Replay, Answer) && p.Stage.Active() }
+	return s.Coverage == failuredb.CoversNothing || slices.ContainsFunc(openPlans(t), sends)
 }

@@ -2,13 +2,23 @@ package failures
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
+	"sync"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // A search finds the messages that match a [Filter], newest first. It applies the cheap conditions first:
@@ -283,4 +293,324 @@ func stateNames(states []State) (names []string) {
 		names = append(names, string(state))
 	}
 	return names
+}
+
+// WithBodiesOf returns a view of the store for a person who may read the bodies and headers of only the source
+// queues that has accepts, as in [Store.WithinSources]. On other queues, a filter with a comparison or with a wildcard
+// in a word is an [ErrOutside], because repeated searches could spell out a value. Plans and the audit log hide the
+// values that their filters compare.
+func (s *Store) WithBodiesOf(has func(Source) bool) *Store {
+	db := s.db
+	db.bodies = &queueScope{includes: has, outer: db.bodies}
+	return storeOn(db)
+}
+
+// readsValues reports whether a condition is a comparison, or a word with a wildcard. By repeating such a search, a
+// person could spell out a value that they may not read.
+func readsValues(c *filter.Node) bool {
+	isWildWord := c.Kind == filter.Words && c.Wild()
+	return c.Kind == filter.Comparison || isWildWord
+}
+
+func (s *messageSearch) checkBodyAccess(t *tx) error {
+	for c := range s.root.Conditions() {
+		if readsValues(c) {
+			for _, b := range s.bins {
+				if !t.bodies.has(b.source()) {
+					return errorf(ErrOutside, "%.60s reads bodies and headers, which your role may not do in queue %.60q: search for whole words, or name other queues", c.Text, b.queue)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// A [messageSearch] gets its candidates, newest first, in one of two ways. If the filter has words or names numbers,
+// [messageSearch.candidates] takes them from the search index or the filter. Otherwise [messageSearch.newestInBuckets]
+// lists the matching buckets.
+
+// newestInBuckets returns the n highest numbers below the cursor in the matching buckets. It merges the buckets: it
+// asks each for its highest number, its head, and reads on only in those that can contribute. So it needs only the
+// index by bucket, and does not pass over the rows of other buckets.
+func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
+	const fewBuckets = 16
+	if len(s.buckets) <= fewBuckets && t.SharesRoundTrips() { // the database takes several queries in one round trip
+		return s.newestOfEachBucket(t, n)
+	}
+	type head struct {
+		stateBucket
+		seq int64
+	}
+	var heads []head
+	var h head
+	t.Each(`SELECT bin, state, coalesce((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state AND -seq > $1 ORDER BY -seq LIMIT 1), 0) AS head
+		FROM {tallies} t WHERE state = ANY($2) AND bin = ANY($3) AND n > 0 ORDER BY head DESC LIMIT $4`,
+		sqlArgs{-s.cursor, s.stateNames(), slices.Collect(maps.Keys(s.bins)), n}, sqlArgs{&h.bin, (*string)(&h.state), &h.seq}, func() {
+			if h.seq > s.after {
+				heads = append(heads, h)
+				seqs = append(seqs, h.seq)
+			}
+		})
+	for _, h := range heads {
+		floor := s.after // only a higher number can get into the result
+		if len(seqs) == n {
+			floor = seqs[n-1]
+		}
+		if h.seq <= floor { // the remaining heads are lower still
+			break
+		}
+		seqs = descending(append(seqs, newestBetween(t, h.stateBucket, floor, h.seq, n)...))
+		seqs = seqs[:min(n, len(seqs))]
+	}
+	return seqs
+}
+
+// newestOfEachBucket has the result of [messageSearch.newestInBuckets]. It reads more rows, in one round trip.
+func (s *messageSearch) newestOfEachBucket(t *tx, n int) (seqs []int64) {
+	var reads []func()
+	for bucket := range s.buckets {
+		reads = append(reads, func() {
+			some := newestBetween(t, bucket, s.after, s.cursor, n)
+			seqs = append(seqs, some...)
+		})
+	}
+	t.Together(reads...)
+	return descending(seqs)[:min(n, len(seqs))]
+}
+
+// newestBetween returns up to n numbers of a bucket between two exclusive bounds, highest first. The index is on -seq,
+// so the query compares that.
+func newestBetween(t *tx, bucket stateBucket, above, below int64, n int) []int64 {
+	return queryColumn[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = $2 AND -seq > $3 AND -seq < $4 ORDER BY -seq LIMIT $5`,
+		bucket.bin, string(bucket.state), -below, -above, n)
+}
+
+// A search reads one segment of the index first, and twice as many each time, up to maxSegmentsPerRead. After a read
+// without any candidate it reads many more, because the word is rare.
+const (
+	maxSegmentsPerRead        = 8
+	segmentsPerReadOfRareWord = 128
+)
+
+// candidates returns up to n more numbers that the search index gives for the filter's terms, or that the filter names,
+// and moves the cursor past them. They may be in any bucket.
+func (s *messageSearch) candidates(t *tx, n int) []int64 {
+	// A common word has many candidates in other buckets. Jump to the next message that is in a matching one.
+	if s.lastBatchMissed && len(s.pending) > n {
+		nextInBucket := append(s.newestInBuckets(t, 1), 0) // the 0 ends the search if there is none
+		s.cursor = nextInBucket[0] + 1
+	}
+	for len(s.pending) > 0 && s.pending[0] >= s.cursor {
+		s.pending = s.pending[1:]
+	}
+	if len(s.pending) == 0 && s.indexCursor > 0 {
+		s.pending, s.indexCursor = s.lookUp(t)
+		s.segmentsPerRead = min(2*s.segmentsPerRead, maxSegmentsPerRead)
+		if len(s.pending) == 0 {
+			s.segmentsPerRead = segmentsPerReadOfRareWord
+		}
+	}
+	// The next call drops what this one returns, because the cursor has passed it by then.
+	if len(s.pending) <= n {
+		s.cursor = s.indexCursor
+		return s.pending
+	}
+	s.cursor = s.pending[n-1]
+	return s.pending[:n]
+}
+
+// lookUp returns the candidates in the next segments of the search index, highest first. from is the number at which
+// the oldest of those segments begins, or 0 at the end of the index. If the filter has alternatives, as with OR, each
+// is looked up in the same segments.
+func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
+	below := min(s.indexCursor, s.cursor)
+	if len(s.alternatives) == 0 {
+		return lookUpTerms(t, s.rarestFirst(), below, s.segmentsPerRead)
+	}
+	for _, terms := range s.alternatives {
+		some, next := lookUpTerms(t, slices.Concat(terms, s.rarestFirst()), below, s.segmentsPerRead)
+		found = slices.Compact(descending(append(found, some...)))
+		from = next
+	}
+	return found, from
+}
+
+// indexAlternatives finds out how the search index can narrow down the matches of n. It returns sets of terms, so that
+// each match has all terms of at least one set: for "a OR (b c)", these could be {a} and {b}. It returns nil if a match
+// need not have any term.
+func indexAlternatives(n *filter.Node) (sets [][]searchindex.Term) {
+	switch {
+	case n.Kind == filter.Not, n.Wild():
+		return nil
+	case n.Kind == filter.Words:
+		words := parsedFilter{terms: map[searchindex.Term]int{}}
+		words.addWords(n)
+		return append(sets, words.rarestFirst())
+	case n.Kind == filter.Field && indexedFields[n.Name] != nil:
+		return append(sets, []searchindex.Term{searchindex.Field(n.Name, n.Value)})
+	}
+	for _, child := range n.Children {
+		some := indexAlternatives(child)
+		if n.Kind == filter.All && some != nil { // each match also matches this child
+			return some
+		}
+		if n.Kind == filter.Any && some == nil { // a match of this child need not have any term
+			return nil
+		}
+		sets = append(sets, some...)
+	}
+	return sets
+}
+
+// Some conditions, such as a comparison with a field of the body, need the message itself. This section is that last
+// and slowest step of a [messageSearch].
+
+// filterByContent reads the messages, and keeps those that match the conditions in s.scanned: those that neither a
+// [bin] nor the search index can answer. If the messages are too large for one batch, it moves the cursor back, so that
+// the next step gets the rest.
+func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) {
+	if len(s.scanned) == 0 || len(seqs) == 0 {
+		return seqs
+	}
+	rest := s.eachVisible(t, seqs, func(seq int64, _ *namedBin, visible *filter.Message) {
+		switch filter.EvalAll(s.scanned, visible.Test) {
+		case filter.Yes:
+			matching = append(matching, seq)
+		case filter.Unknown:
+			t.unchecked.Add(seq, visible.Doubt) // Doubt says why the filter could not judge it
+		}
+	})
+	if len(rest) > 0 {
+		s.cursor = rest[0] + 1
+	}
+	return matching
+}
+
+// eachVisible loads as many of the messages as fit into a batch, and calls visit for each that is in a matching bin,
+// newest first. It returns the numbers that it has not loaded.
+func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *namedBin, *filter.Message)) (rest []int64) {
+	some, rest := loadBatch(t, seqs)
+	rules := loadPolicy(t).Hide.rules()
+	bins := map[int64]*namedBin{} // by the message's number
+	for _, m := range loadStates(t, seqs[:len(seqs)-len(rest)]) {
+		bins[m.seq] = s.bins[m.bin]
+	}
+	for _, m := range slices.Backward(parseMessages(some)) {
+		if b := bins[m.seq]; b != nil {
+			visit(m.seq, b, s.visiblePart(m, b, rules))
+		}
+	}
+	return rest
+}
+
+// visiblePart returns the message as a filter sees it, which is without the values that the policy hides. Each part is
+// decoded and masked only when a condition asks for it.
+func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
+	mask := masked.ByRules
+	if s.printsValues { // also mask credentials within texts
+		mask = masked.Of
+	}
+	shown := sync.OnceValue(func() *masked.Message { return mask(rules, m.Stored) })
+	body := func() content.Body { return shown().Body() }
+	details := sync.OnceValue(func() *parsedMessage { return m.asShown(shown()) })
+	return &filter.Message{
+		FailedAt: m.failedAt, Format: triage.Text,
+		Headers: sync.OnceValue(func() any { return shown().DecodedHeaders() }),
+		Texts:   sync.OnceValue(func() []string { return details().searchableTexts(body().Text) }),
+		Body:    body, Searched: Searched,
+		Field: func(c *filter.Node) bool {
+			switch {
+			case c.Is(binFields...):
+				return s.binMatches(c, b)
+			case c.Is("number"):
+				return c.Value == strconv.FormatInt(m.seq, 10)
+			case c.Is("error"):
+				return c.Matches(details().entry.Error, details().entry.Cause, fingerprint.RewordedLine(details().entry.Error))
+			case c.Is("replay"):
+				return c.Matches(details().entry.ReplayID)
+			case c.Is("id") && c.Wild(): // whole ids only: *42 must not match an id whose indexed prefix ends with 42
+				return c.Matches(details().libraryID, details().entry.ID, m.entry.MessageID)
+			}
+			return c.Matches(indexedFields[c.Name](details())...)
+		},
+	}
+}
+
+// This section drives a [messageSearch] in steps: for one page within a time limit, or through all matches in many
+// short transactions.
+
+// searchTimeout is how long a person waits for a page or a count.
+const searchTimeout = 3 * time.Second
+
+// walkStep is the most messages that a search examines in one step.
+const walkStep = 2000
+
+// take returns up to n matches. With fewer, the search has ended or has run out of time.
+func (s *messageSearch) take(t *tx, n int) []int64 {
+	return s.takeUntil(t, n, time.Now().Add(searchTimeout))
+}
+
+// takeUntil is take with a deadline. It examines n messages first, and twice as many in each further step.
+func (s *messageSearch) takeUntil(t *tx, n int, deadline time.Time) (seqs []int64) {
+	step := min(n, walkStep)
+	for len(seqs) < n && !s.ended() && time.Now().Before(deadline) {
+		seqs = append(seqs, s.next(t, step)...)
+		step = min(2*step, walkStep)
+		if s.onProgress != nil && len(seqs) < n {
+			s.onProgress()
+		}
+	}
+	return seqs[:min(n, len(seqs))]
+}
+
+// walkMatches calls visit with all matches, newest first. No transaction is open while visit runs. Messages that arrive
+// during the walk are not part of it.
+func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
+	var s *messageSearch // the first transaction starts it
+	for s == nil || !s.ended() {
+		var seqs []int64
+		err := db.read(ctx, "selecting messages", func(t *tx) (err error) {
+			if s == nil {
+				if s, err = newSearch(t, f); err != nil {
+					return err
+				}
+				s.reportProgress(ctx, t)
+			}
+			seqs = s.next(t, walkStep)
+			return nil
+		})
+		if err == nil && len(seqs) > 0 {
+			err = visit(seqs)
+		}
+		if err != nil {
+			return err
+		}
+		if s.onProgress != nil {
+			s.onProgress()
+		}
+	}
+	return nil
+}
+
+type progressKey struct{}
+
+// WithProgress returns a context in which a plan, an export, and a list or count of messages report how far their
+// selection has got.
+func WithProgress(ctx context.Context, report func(percent int)) context.Context {
+	return context.WithValue(ctx, progressKey{}, report)
+}
+
+// reportProgress makes the search report to the function of [WithProgress], if ctx has one. Progress is the share of
+// the numbers that the cursor has passed. Call it before moving the cursor to a later page, so that this page's
+// progress goes on where that of the last one ended.
+func (s *messageSearch) reportProgress(ctx context.Context, t *tx) {
+	report, wanted := ctx.Value(progressKey{}).(func(int))
+	if !wanted {
+		return
+	}
+	top := s.cursor
+	bottom := max(s.after, queryValue[int64](t, `SELECT seq FROM {states} ORDER BY seq LIMIT 1`))
+	if top > bottom {
+		s.onProgress = func() { report(int(100 * (top - max(s.cursor, bottom)) / (top - bottom))) }
+	}
 }

@@ -20,10 +20,9 @@ var unchecked = strings.Fields(`
 
 // mayUse lists the files that may have such a name.
 var mayUse = map[string]string{
-	"failures/plan_action.go":          "broker.VerbCopy broker.VerbDrop", // in actionBuilder.action
-	"failures/plan_builder_items.go":   ".action",                         // for the preview
-	"failures/plan_publisher_check.go": ".action",                         // in checkedAction
-	"failures/plan_publisher.go":       ".OpenCopyPublisher",              // it has only the actions of checkedAction
+	"failures/plan_action.go":    "broker.VerbCopy broker.VerbDrop .action", // in actionBuilder.action; in checkedAction
+	"failures/plan_builder.go":   ".action",                                 // for the preview
+	"failures/plan_publisher.go": ".OpenCopyPublisher",                      // it has only the actions of checkedAction
 
 	"cmd/holdfast/cli/publishcmd/publish.go":      ".Publish",             // new messages
 	"cmd/holdfast/cli/sidecar/worker_publish.go":  ".Publish",             // new messages

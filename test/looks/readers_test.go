@@ -13,7 +13,7 @@ import (
 var rowsOfReaders = map[string]string{
 	"failures/inbox_retention.go":                 "oldest-parked",
 	"failures/mirror_read.go":                     "console",
-	"failures/notification_errors.go":             "serve",
+	"failures/notification_text.go":               "serve",
 	"cmd/holdfast/app/gather_loops.go":            "doctor",
 	"cmd/holdfast/app/monitor_oldest_age.go":      "serve",
 	"cmd/holdfast/app/serve_drain_guard_check.go": "serve-check",
@@ -43,7 +43,7 @@ var rowsOfReaders = map[string]string{
 
 // readersWithoutRow says why no row can run a file.
 var readersWithoutRow = map[string]string{
-	"failures/mirror_plan_scan.go":                   "a plan moves messages",
+	"failures/mirror_plan.go":                        "a plan moves messages",
 	"cmd/holdfast/cli/queuesession/broker.go":        "it passes on the scans of others",
 	"cmd/holdfast/cli/movecmd/plan_search.go":        "it reads a failure store",
 	"cmd/holdfast/cli/movecmd/origins.go":            "it reads only a queue without a Charge",

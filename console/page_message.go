@@ -4,9 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"maps"
 	"math"
+	"net/http"
+	"net/url"
+	"regexp"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -14,8 +20,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -213,4 +222,182 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 	p.Body = broker.CutText(string(body[:min(len(body), maxShownBytes+utf8.UTFMax)]), maxShownBytes)
 	p.Cut = len(body) > maxShownBytes
 	return p
+}
+
+// A store's policy can name headers and fields as hidden values, such as an IBAN. The console masks those everywhere,
+// until an operator reveals them and gives a reason for the audit log. Pages also mask credentials that stand within a
+// text, such as the password in a URL.
+
+// loadedMessage is a stored message in three forms: Stored is whole, redacted lacks the hidden values, and shown also
+// lacks the credentials. After [requestContext.revealHidden], all three may be whole.
+type loadedMessage struct {
+	failures.Message
+	redacted    *broker.Stored // for downloads, edits and the command
+	hiddenNames []string       // of the values that redacted lacks
+
+	shown       *broker.Stored // for pages
+	maskedNames []string       // of the values that are masked in shown, wholly or in part
+	entry       triage.Entry   // the ids and failure headers, with the errors masked like shown
+	failure     string         // the whole error, masked like shown
+}
+
+// maskForDisplay masks hidden values and credentials. versions are other versions of an edited message, whose hidden
+// values its errors may quote.
+func maskForDisplay(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
+	return masked.Of(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
+}
+
+// maskForExport masks hidden values, but keeps the credentials within texts. So a message without hidden values stays
+// whole, and can be imported again.
+func maskForExport(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
+	return masked.ByRules(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
+}
+
+// bodyRedacted reports whether hidden values are masked in the body.
+func (m *loadedMessage) bodyRedacted() bool {
+	return !bytes.Equal(m.redacted.Message.Body, m.Stored.Message.Body)
+}
+
+func (rc *requestContext) loadMessage(number int64, status *failures.Status) (loadedMessage, error) {
+	stored, err := rc.scopedStore.Messages.Get(rc.ctx, number)
+	if err != nil {
+		return loadedMessage{}, err
+	}
+	return maskMessage(stored, status), nil
+}
+
+func maskMessage(stored failures.Message, status *failures.Status) loadedMessage {
+	exported := maskForExport(status, stored.Stored)
+	shown := maskForDisplay(status, stored.Stored)
+	return loadedMessage{
+		Message:  stored,
+		redacted: exported.Stored(), hiddenNames: exported.Hidden(),
+		shown: shown.Stored(), maskedNames: shown.Hidden(),
+		entry: shown.Entry(triage.NewEntry(stored.Stored, triage.Detail{})), failure: shown.Failure(),
+	}
+}
+
+// requestedMessage loads the message that the path names.
+func (rc *requestContext) requestedMessage() (loadedMessage, error) {
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
+	if err != nil {
+		return loadedMessage{}, err
+	}
+	return rc.loadMessage(rc.params.number("number"), &status)
+}
+
+// revealHidden removes the masks from m, after it has recorded that in the audit log. It is the only way to show hidden
+// values. The user must give a reason. Without one, a message in which only credentials are masked stays as it is, and
+// any other masked message is an error.
+func (rc *requestContext) revealHidden(m *loadedMessage) error {
+	return rc.revealHiddenAs("hidden values shown", m)
+}
+
+// revealHiddenAs is [requestContext.revealHidden] with another action in the audit log.
+func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error {
+	if len(m.maskedNames) == 0 {
+		return nil
+	}
+	if rc.whoAndWhy().Why == "" {
+		if len(m.hiddenNames) == 0 { // only credentials are masked, which downloads, edits and the command get anyway
+			return nil
+		}
+		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
+	}
+	event := failures.Event{
+		Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1,
+		Detail: strings.Join(m.maskedNames, ", "),
+	}
+	if err := rc.scopedStore.Record(rc.ctx, event, rc.whoAndWhy()); err != nil {
+		return err
+	}
+	m.redacted = m.Stored
+	m.shown = m.Stored
+	m.entry = triage.NewEntry(m.Stored, triage.Detail{})
+	m.failure = triage.Failure(m.Stored)
+	return nil
+}
+
+// downloadBody sends a message's body as a file. Values that the store's policy hides are masked in it, and the file's
+// name then says so.
+func downloadBody(rc *requestContext) (rawResponse, error) {
+	m, err := rc.requestedMessage()
+	if err != nil {
+		return nil, err
+	}
+	return func() error {
+		name := fmt.Sprintf("message-%d.bin", m.Number)
+		if m.bodyRedacted() {
+			name = fmt.Sprintf("message-%d-without-hidden-values.bin", m.Number)
+		}
+		rc.setAttachment(name)
+		_, _ = rc.w.Write(m.redacted.Message.Body) // an error means that the client has left
+		return nil
+	}, nil
+}
+
+// exportSummary is the last line of an export whose filter could not judge some messages, as with an unreadable body.
+type exportSummary struct {
+	Type      string           `json:"type"`
+	Unchecked triage.Unchecked `json:"unchecked"`
+}
+
+// exportMessages sends the messages that match as JSON lines, without their hidden values.
+func exportMessages(rc *requestContext) (rawResponse, error) {
+	status, err := rc.scopedStore.Status(rc.ctx)
+	if err != nil {
+		return nil, err
+	}
+	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
+		searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
+		err := rc.scopedStore.Messages.Export(searchCtx, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
+			redacted := maskForExport(&status, m)
+			// The ids and the errors come from the whole message, and the errors are then masked. The headers and the
+			// body come from the masked message.
+			line := redacted.Entry(triage.NewEntry(m, triage.Detail{}))
+			redactedLine := triage.NewEntry(redacted.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
+			line.Headers = redactedLine.Headers
+			line.Binary = redactedLine.Binary
+			line.Body = redactedLine.Body
+			line.Wire = redactedLine.Wire
+			if len(redacted.Hidden()) > 0 {
+				line.Type = "message_without_hidden_values" // so that holdfast import does not publish the masks
+			}
+			return write(line)
+		})
+		if err != nil || uncheckedMessages.Count().Count == 0 {
+			return err
+		}
+		return write(exportSummary{"summary", triage.Unchecked(uncheckedMessages.Count())})
+	}), nil
+}
+
+const traceIDPlaceholder = "{trace_id}"
+
+// traceparentPattern matches a W3C traceparent, with or without quotes, and captures its trace id.
+var traceparentPattern = regexp.MustCompile(`^"?[0-9a-f]{2}-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}"?$`)
+
+// TraceURL is the address of a trace in a tracing tool, with {trace_id} for its id.
+type TraceURL string
+
+// Check returns an error unless the address is empty or can be used.
+func (t TraceURL) Check() error {
+	if t == "" {
+		return nil
+	}
+	u, err := url.Parse(string(t))
+	if err == nil && isWebURL(u) && strings.Contains(string(t), traceIDPlaceholder) {
+		return nil
+	}
+	return errors.New("must be an address with " + traceIDPlaceholder + " and without a login, such as https://jaeger.example.com/trace/" + traceIDPlaceholder)
+}
+
+// TraceLink returns the address of the trace that a header names, or "".
+func (page messagePage) TraceLink(h header) string {
+	match := traceparentPattern.FindStringSubmatch(h.Value)
+	isTraceHeader := strings.EqualFold(h.Name, "traceparent") || h.Name == broker.HeaderTrace
+	if match == nil || !isTraceHeader {
+		return ""
+	}
+	return strings.ReplaceAll(string(page.traceURL), traceIDPlaceholder, match[1])
 }

@@ -2,10 +2,14 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -244,4 +248,186 @@ func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
 		page.Recurring = first
 	}
 	return nil
+}
+
+// The overview begins with the worst thing that is known. That is an incident, or else a new group of failed messages
+// (Top), or else an outage. This section decides whether an incident leads, and words its title.
+
+// headline is the incident with which the overview begins.
+type headline struct {
+	incident.Incident
+	Title string
+	Error string             // the error of the queue's failed messages, if Title counts those
+	Queue *queuestate.Status // nil unless the incident is the state of a queue
+
+	failed int64 // how many failed messages Title counts
+}
+
+// headlineTitles go by the incident's kind. [overviewPage.headlineOf] fills in the words in braces.
+var headlineTitles = map[string]string{
+	incident.Braked:         "The brake has paused {queue}, and {messages} {wait} in it",
+	incident.Stalled:        "Nobody consumes {queue}, and {messages} {wait} in it",
+	incident.Stuck:          "{queue} is stuck, and {messages} {wait} in it",
+	incident.Paused:         "{queue} is paused, and {messages} {wait} in it",
+	incident.FallingBehind:  "{queue} is falling behind, and {messages} {wait} in it",
+	incident.Failing:        "{queue} is failing",
+	incident.Held:           "{queue} holds {messages}",
+	incident.BrokerLost:     "A broker does not answer",
+	incident.WebhookFailing: "Notifications are not delivered",
+	incident.CannotWrite:    "Serve cannot write to its database",
+	incident.Approval:       "A plan needs approval",
+	incident.Restored:       "The store may have lost failures",
+	incident.Untaken:        "{messages} in {queue} failed, and the store does not take that queue",
+}
+
+// chooseHeadline returns the first incident that can lead. It returns nil if there is none, or if the new group or an
+// outage should lead instead. teamRank is from [ownTeamsFirst], and is lower for the user's own teams.
+func (page *overviewPage) chooseHeadline(teamRank func(...incident.Source) int) *headline {
+	i := slices.IndexFunc(page.shownIncidents, page.canLead)
+	if i < 0 {
+		return nil
+	}
+	inc := page.shownIncidents[i].Incident
+	isSevere := inc.StopsWork() || inc.Kind == incident.WebhookFailing || inc.Kind == incident.CannotWrite
+
+	// Between the incident and the new group, the one in the user's own team leads. With a tie, only a severe incident
+	// does.
+	//
+	// A serve that only watches the queues stores no messages, and shows a temporary copy of them. In that, even old
+	// dead letters make a new group. So there, a minor incident does not give way to the group.
+	if page.Top != nil && (isSevere || !page.OnlyWatches) {
+		incidentRank := teamRank(inc.Sources...)
+		groupRank := teamRank(page.Top.sources()...)
+		if groupRank < incidentRank {
+			return nil
+		}
+		if groupRank == incidentRank && !isSevere {
+			return nil
+		}
+	}
+	// An outage leads instead of a minor incident, unless that incident is itself about held messages.
+	if !isSevere && inc.Kind != incident.Held && len(page.DueOutages()) > 0 {
+		return nil
+	}
+	return page.headlineOf(inc)
+}
+
+// canLead is false for an incident that may still be normal, or that a group or an outage describes better.
+func (page *overviewPage) canLead(inc overviewIncident) bool {
+	if !inc.Due || inc.OfGroup() {
+		return false
+	}
+	isExplained := inc.Kind == incident.Failing && page.showsCauseOf(inc.Incident)
+	return !isExplained
+}
+
+func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
+	h := &headline{Incident: inc}
+	title := cmp.Or(headlineTitles[inc.Kind], "{queue} needs attention")
+	// A wave is a burst of new dead letters. MayBeLive means that only the queue's name suggests failures.
+	switch {
+	case inc.IsWave() && inc.MayBeLive:
+		title = "{queue} may be getting dead letters"
+	case inc.IsWave():
+		title = "{queue} gets new dead letters"
+	case inc.MayBeLive:
+		title = "{queue} has {messages}, and its name suggests failures"
+	}
+	if inc.Count == 0 {
+		title = strings.TrimSuffix(title, ", and {messages} {wait} in it")
+	}
+	h.Title = strings.NewReplacer(
+		"{queue}", cmp.Or(truncate(60, inc.Where()), inc.Team, "A broker"),
+		"{messages}", textfmt.Amount(inc.Count, "message"),
+		"{wait}", verbFor(inc.Count, "waits", "wait"),
+	).Replace(title)
+	for _, q := range page.Queues {
+		if inc.OfConsumer() && q.source() == inc.Sources[0] { // such an incident is the state of exactly one queue
+			h.describeQueue(q)
+		}
+	}
+	return h
+}
+
+// describeQueue adds the queue whose state is the incident. If its failed messages are the problem, the headline gets
+// the same count and error as the queue's own page.
+func (h *headline) describeQueue(q queueStatus) {
+	h.Queue = q.Status
+	if countsFailedMessages(q.Status) && q.Failed > 0 {
+		messages := strings.Replace(q.FailedMessages(), " failed", "", 1) // "3 failed messages" becomes "3 messages"
+		h.Title = fmt.Sprintf("%s: %s failed", truncate(60, q.Name), messages)
+		h.Error = q.RowSummary().Error
+		h.failed = q.Failed
+	}
+}
+
+// The overview joins several lists, and one fact can be in most of them. The code here shows two such facts only once:
+// each open plan, and the total of the failed messages.
+
+const maxOpenPlanRows = 10
+
+// showPlansOnce gives the open plans a row each, and takes those plans out of the incidents and out of the advice for
+// groups. A plan that is the headline needs no row.
+func (page *overviewPage) showPlansOnce(rc *requestContext) {
+	isShown := map[int64]bool{}
+	if page.Headline != nil && page.Headline.Plan != 0 {
+		isShown[page.Headline.Plan] = true
+	}
+	var listed []*failures.Plan
+	for i := range page.Status.Plans {
+		if p := &page.Status.Plans[i]; !isShown[p.ID] && len(listed) < maxOpenPlanRows {
+			isShown[p.ID] = true
+			listed = append(listed, p)
+		}
+	}
+	page.OpenPlans = planRows(rc, listed)
+	page.shownIncidents = slices.DeleteFunc(page.shownIncidents, func(inc overviewIncident) bool { return isShown[inc.Plan] })
+	for i := range page.Failures {
+		if group := &page.Failures[i]; isShown[group.Advice.Plan] {
+			group.Advice = advice.Advice{}
+		}
+	}
+}
+
+// totalPosition is the part of the overview that says how many messages have failed in all.
+type totalPosition string
+
+const (
+	totalInHeadline  totalPosition = "headline"
+	totalInNote      totalPosition = "note"
+	totalAboveGroups totalPosition = "groups"
+)
+
+// TotalPosition says where the page shows the total. That is the headline if it has the number anyway, and usually the
+// heading of the groups otherwise. A total needs a note of its own if it is only a lower bound, or if the groups do not
+// add up to it.
+func (page overviewPage) TotalPosition(isTemporary bool) totalPosition {
+	switch {
+	case page.FailedAtLeast:
+		return totalInNote
+	case page.headlineHasTotal(isTemporary):
+		return totalInHeadline
+	case page.Failed > 0 && page.Failed != page.Messages.N:
+		return totalInNote
+	}
+	return totalAboveGroups
+}
+
+// headlineHasTotal reports whether the top of the page states the total. It must follow the branches of the template
+// overviewHead, in pages/overview/head.html.
+func (page overviewPage) headlineHasTotal(isTemporary bool) bool {
+	switch {
+	case page.Headline != nil:
+		return page.Headline.failed > 0 && page.Headline.failed == page.Failed
+	case page.Top != nil:
+		groupsHaveAll := page.Failed == page.Messages.N
+		// If the groups lack the held messages, the template shows the total in place of the groups' count.
+		statesTotalInstead := page.LacksHeld && page.HeldFailed > 0
+		return groupsHaveAll || statesTotalInstead
+	case len(page.DueOutages()) > 0: // it counts held messages
+		return false
+	case !isTemporary && len(page.Unknown()) > 0: // it names the queues whose state is unknown
+		return false
+	}
+	return page.HeldFailed > 0 || page.Messages.N > 0
 }

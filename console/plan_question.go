@@ -1,15 +1,20 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -252,4 +257,345 @@ func (o questionOrigin) pageAfterStart(plan int64) string {
 // isGroupID reports whether text has only lower-case hex digits.
 func isGroupID(text string) bool {
 	return text != "" && strings.Trim(text, "0123456789abcdef") == ""
+}
+
+// On a temporary copy, a replay takes only the messages that the copy has. The copy of a long queue is not renewed by
+// itself, so after a bad deploy it lacks some. The question therefore reads the queue first.
+
+// questionReadWait is how long the question waits for that read. It then says how many messages are missing.
+const questionReadWait = time.Minute
+
+// unreadQueue is a parked or dead-letter queue with messages that the temporary copy lacks.
+type unreadQueue struct {
+	Queue    string
+	Messages int
+	Why      string // why they were not read, or how to read them
+}
+
+// readBeforeQuestion brings the copy up to date for a replay, where a read has no side effect, and returns what is
+// still unread. It reads nothing for a discard or an edit: on a temporary copy both destroy the originals, so they must
+// not take messages that the user has never seen.
+func (rc *requestContext) readBeforeQuestion(r failures.Request) []unreadQueue {
+	selectsByNumber := r.Filter.Has("upto") || r.Filter.Has("number") // such a filter cannot match newly read messages
+	if rc.Mirror == nil || r.Kind != failures.Replay || wantsEdit(rc) || selectsByNumber {
+		return nil
+	}
+	failureQueues := rc.failureQueuesOf(rc.sourcesOfQuestion(r.Filter))
+	ctx, cancel := context.WithTimeout(rc.ctx, questionReadWait)
+	defer cancel()
+	for brokerName, names := range failureQueues {
+		rc.Mirror.ReadIfHarmless(ctx, brokerName, names)
+	}
+	var unread []unreadQueue
+	for _, q := range rc.Mirror.Status().Queues {
+		missing := q.Messages - q.Read + q.Newer // those that the last read has left, and those that have come since
+		if missing > 0 && slices.Contains(failureQueues[q.Broker], q.Queue) {
+			timedOut := ctx.Err() != nil
+			unread = append(unread, unreadQueue{Queue: q.Queue, Messages: missing, Why: whyUnread(q, timedOut)})
+		}
+	}
+	return unread
+}
+
+func whyUnread(q failures.MirrorQueue, timedOut bool) string {
+	switch {
+	case q.SideEffect != "":
+		return "you can read them on their queue's page, with a side effect: " + q.SideEffect
+	case timedOut:
+		return cmp.Or(q.Problem, "they are being read: ask again in a moment")
+	}
+	return cmp.Or(q.Problem, "you can read them on their queue's page")
+}
+
+// sourcesOfQuestion returns the source queue on whose page the user has pressed Replay, or else the source queues in
+// which f has matches.
+func (rc *requestContext) sourcesOfQuestion(f failures.Filter) map[incident.Source]bool {
+	if origin := rc.params.questionOrigin(); origin.Queue != "" {
+		return map[incident.Source]bool{origin.Source: true}
+	}
+	sources := map[incident.Source]bool{}
+	found, _ := rc.scopedStore.Groups.List(rc.ctx, f, maxErrorCards) // the question's own search reports an error
+	for _, g := range found.Groups {
+		for source := range g.Spans {
+			sources[incident.Source(source)] = true
+		}
+	}
+	return sources
+}
+
+// failureQueuesOf returns the parked and dead-letter queues of some source queues, by broker. It leaves out sources
+// that the user may not operate. A source may have no recorded state yet, so it also takes the queues from which the
+// copy has messages of that source.
+func (rc *requestContext) failureQueuesOf(sources map[incident.Source]bool) map[string][]string {
+	byBroker := map[string][]string{}
+	for source := range sources {
+		if names, err := deadLetterQueuesOf(rc, source); err == nil {
+			byBroker[source.Broker] = append(byBroker[source.Broker], names...)
+		}
+	}
+	status, _ := rc.scopedStore.Status(rc.ctx) // the question reads it again, and reports an error
+	for _, b := range status.Backlogs {
+		if sources[incident.Source{Broker: b.Broker, Queue: b.Queue}] {
+			byBroker[b.Broker] = append(byBroker[b.Broker], b.Place)
+		}
+	}
+	return byBroker
+}
+
+// This section handles the answer to the question. It makes a plan, and decides whether a replay can start without a
+// preview.
+
+// makePlan makes a plan, and leads to its preview. The question's Replay button also sends "start", the number of
+// messages that it has shown. The plan then starts at once, unless it has more messages, or its preview would tell the
+// user something new.
+func makePlan(rc *requestContext) (actionResult, error) {
+	shown := rc.params.number("start")
+	shownWithoutTrial := rc.params.number("without_trial")
+	result, joined, err := createOrJoinPlan(rc)
+	if err != nil || joined || shown == 0 {
+		return result, err
+	}
+	if result.Count > shown {
+		result.Location += fmt.Sprint("?shown=", shown)
+		return result, nil
+	}
+	if !mayStartWithoutPreview(rc.ctx, rc.scopedStore, result.Plan, shownWithoutTrial) {
+		return result, nil
+	}
+	// An error is not returned, because that would free the form's idempotency key, and the form could make a second
+	// plan. The user gets the preview instead, which offers the start again.
+	if err := rc.scopedStore.Plans.Start(rc.ctx, result.Plan, rc.whoAndWhy()); err == nil {
+		result.Location = rc.params.questionOrigin().pageAfterStart(result.Plan)
+	}
+	return result, nil
+}
+
+// targetPollWait is how long a press of Replay waits for a server to poll the queues to which the plan sends. Until
+// then their risks, such as a missing consumer, are unknown.
+const targetPollWait = 5 * time.Second
+
+// mayStartWithoutPreview reports whether a new plan may start without its preview. It waits until a server has polled
+// the plan's queues. After an error or a timeout it returns false.
+func mayStartWithoutPreview(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
+	ctx, cancel := context.WithTimeout(ctx, targetPollWait)
+	defer cancel()
+	for {
+		p, planErr := store.Plans.Get(ctx, id)
+		status, statusErr := store.BriefStatus(ctx)
+		if planErr != nil || statusErr != nil {
+			return false
+		}
+		canRunNow := status.Served && !status.Policy.Approval
+		if !canRunNow || differsFromQuestion(&p, shownWithoutTrial) {
+			return false
+		}
+		// A target is a queue to which the plan sends. It is Observed once a server has polled it for this plan.
+		awaitsPoll := slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return !p.Observed(t, &status) })
+		if !awaitsPoll {
+			// The preview warns of a body that looks like a record of a failure around the real message.
+			first, err := store.Plans.FirstBody(ctx, id)
+			return err == nil && !first.MayBeWrapper && !hasWarning(p, &status)
+		}
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
+			return false
+		}
+	}
+}
+
+// differsFromQuestion reports whether the plan does something that the question has not said. The question promises to
+// send all matching messages, unchanged, to where they have failed, and to skip the trial for at most shownWithoutTrial
+// of them.
+func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
+	withoutTrial := p.Held.WithoutTrial // held messages wait on the broker, and some of them cannot have a trial
+	if p.NoTrial {
+		withoutTrial = p.Total
+	}
+	if withoutTrial > shownWithoutTrial {
+		return true
+	}
+	isReadyReplay := p.Kind == failures.Replay && p.Stage == failures.Ready
+	editsOrRedirects := len(p.Changes) > 0 || p.Queue != "" || p.AcceptOrigin
+	leavesOutStored := len(p.Refused) > 0 || len(p.Taken) > 0 // Taken: by other plans
+	leavesOutHeld := slices.ContainsFunc(p.Held.LeftOut, func(l failures.HeldLeftOut) bool { return !l.Postponed })
+	if !isReadyReplay || editsOrRedirects || leavesOutStored || leavesOutHeld {
+		return true
+	}
+	sendsAgain := len(p.Again()) > 0 // the filter names states of messages that were sent before
+	return sendsAgain || len(p.SideEffects) > 0
+}
+
+// hasWarning reports whether the plan's preview would have a warning that matters. It ignores risks of the level Info.
+// It also ignores that the service may still run the release in which the messages failed: the question's advice covers
+// that, and the trial tests it.
+func hasWarning(p failures.Plan, status *failures.Status) bool {
+	p.Targets = slices.Clone(p.Targets)
+	for i := range p.Targets {
+		p.Targets[i].FailedIn = "" // the release in which they failed; clearing it removes that warning
+	}
+	// The warnings are texts without a level, and include one for each risk. So count those that do not matter.
+	routine := 0
+	for _, r := range p.Risks(status) {
+		if r.Level == queues.Info {
+			routine++
+		}
+	}
+	return len(p.Warnings(status)) > routine
+}
+
+// During an incident, two people often press Replay for the same messages. Each press would make a plan. The store
+// gives each message to only one plan, so the second person would get an empty plan that cancels itself. The console
+// shows them the first plan instead.
+
+// createOrJoinPlan makes the requested plan, unless other replays already have all the messages that it could take.
+// Then joined is true, and the result leads to those replays. A program always gets a plan of its own, because it goes
+// on with that plan's id.
+func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err error) {
+	r, err := requestReader(filterRequest).readWithOptions(rc)
+	if err != nil {
+		return result, false, err
+	}
+	if !rc.isAPI && isPlainReplay(&r) {
+		unlock := rc.replayLocks.lock(r.Filter)
+		defer unlock() // only after the new plan is made
+		earlier, err := earlierReplays(rc.ctx, rc.scopedStore, r)
+		if err != nil || len(earlier) > 0 {
+			return pageOfReplays(earlier), true, err
+		}
+	}
+	result, err = rc.createPlan(filterRequest)
+	return result, false, err
+}
+
+// pageOfReplays leads to the one earlier replay, or to the list of plans. That page says that no second replay was
+// made.
+func pageOfReplays(ids []int64) actionResult {
+	if len(ids) != 1 {
+		return actionResult{Location: "plans?joined=true"}
+	}
+	return actionResult{Location: fmt.Sprint("plans/", ids[0], "?joined=true"), Plan: ids[0]}
+}
+
+// isPlainReplay reports whether a request sends its messages unchanged to where they have failed.
+func isPlainReplay(r *failures.Request) bool {
+	return r.Kind == failures.Replay && r.Edit == nil && len(r.Changes) == 0 && r.Queue == ""
+}
+
+// earlierReplays returns the ids of the plans that make r needless. It returns none if r has anything to send or to
+// report that they lack, so that the user then gets a plan of their own.
+func earlierReplays(ctx context.Context, store *failures.Store, r failures.Request) ([]int64, error) {
+	candidates, err := currentReplays(ctx, store)
+	if err != nil || len(candidates) == 0 {
+		return nil, err
+	}
+	r.Limit = 1 // it is enough to find one message that no other plan has
+	dryRun, err := store.Plans.DryRun(ctx, r)
+	if err != nil && !errors.Is(err, failures.ErrNotFound) { // the group is gone if a replay has taken its last message
+		return nil, err
+	}
+	// A message is free if no other plan has it. Moved counts those, but is 0 if a Refusal would stop the whole plan.
+	hasFreeMessages := dryRun.Moved > 0 || dryRun.Refusal != ""
+	// The dry run could not judge some messages, or could not read some that are held on the broker.
+	mayHaveOthers := dryRun.Unchecked.Count > 0 || dryRun.Held.Missed()
+	if hasFreeMessages || mayHaveOthers {
+		return nil, nil
+	}
+	ids := slices.Sorted(maps.Keys(dryRun.Taken)) // the open plans that have the messages
+	if len(ids) == 0 {
+		ids = candidates.newestCovering(r.Filter)
+	}
+	if !candidates.canStandIn(ids, dryRun.Refused) {
+		return nil, nil
+	}
+	return ids, nil
+}
+
+// replaysByID has plain replays, in the sense of [isPlainReplay], in the queues that the user operates.
+type replaysByID map[int64]*failures.Plan
+
+// currentReplays returns the plain replays that are open or have just finished. A small replay is over within a second,
+// so the second press may come after its end.
+func currentReplays(ctx context.Context, store *failures.Store) (replaysByID, error) {
+	status, err := store.BriefStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	newest, err := store.Plans.List(ctx, failures.Paging{Size: maxSearchedPlans})
+	current := replaysByID{}
+	for _, p := range slices.Concat(status.Plans, newest.Items) {
+		justFinished := p.Stage == failures.Finished && status.At.Sub(p.ChangedAt) < showResultFor
+		if isPlainReplay(&p.Request) && (justFinished || !p.Stage.Final()) {
+			current[p.ID] = &p
+		}
+	}
+	return current, err
+}
+
+// newestCovering returns a list with the id of the newest replay that has selected every message that f selects, or
+// nil. It is needed once a replay has sent its messages, because a dry run then no longer reports them as taken.
+func (all replaysByID) newestCovering(f failures.Filter) []int64 {
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(all))) {
+		p := all[id]
+		sameSearch := p.Filter.Without("upto") == f.Without("upto")
+		tookAllMatches := p.Beyond == 0 // no limit has cut it short
+		if sameSearch && tookAllMatches && uptoOf(p.Filter) >= uptoOf(f) {
+			return []int64{id}
+		}
+	}
+	return nil
+}
+
+// uptoOf returns the value of upto: in a filter, or 0. The question before a replay sets it to the number of the
+// newest stored message that it has counted.
+func uptoOf(f failures.Filter) (newest int64) {
+	for _, value := range f.Values("upto") {
+		newest, _ = strconv.ParseInt(value, 10, 64) // the dry run has accepted the filter
+	}
+	return newest
+}
+
+// canStandIn reports whether the plans with these ids can stand in for a new one. Each must be in all. refused counts
+// the messages that the new plan would refuse, by reason. The user must still learn of those, so one of the plans must
+// have refused at least as many for each reason.
+func (all replaysByID) canStandIn(ids []int64, refused map[string]int64) bool {
+	unexplained := maps.Clone(refused)
+	for _, id := range ids {
+		p := all[id]
+		if p == nil {
+			return false
+		}
+		maps.DeleteFunc(unexplained, func(why string, n int64) bool { return p.Refused[why] >= n })
+	}
+	return len(unexplained) == 0
+}
+
+// replayLocks lets only one browser request at a time make a plain replay with the same filter, apart from its upto:.
+// Two presses at the same moment would otherwise both find no earlier plan. The lock does not cover the API, or reach
+// across servers. There a second plan may be made, but it takes no message from the first.
+type replayLocks struct {
+	mu sync.Mutex
+
+	// released has a channel for each filter that is locked. Unlocking closes it.
+	released map[failures.Filter]chan struct{}
+}
+
+func (l *replayLocks) lock(f failures.Filter) (unlock func()) {
+	search := f.Without("upto")
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.released[search] != nil {
+		other := l.released[search]
+		l.mu.Unlock()
+		<-other
+		l.mu.Lock()
+	}
+	if l.released == nil {
+		l.released = map[failures.Filter]chan struct{}{}
+	}
+	l.released[search] = make(chan struct{})
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		close(l.released[search])
+		delete(l.released, search)
+	}
 }

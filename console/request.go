@@ -3,15 +3,24 @@ package console
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/store"
 )
 
 // This file has the path of every request. [console.serve] makes a [requestContext], [requestContext.handle] checks the
@@ -171,4 +180,366 @@ func (c *console) whomToAsk() string { return cmp.Or(c.Access.Ask, "whoever runs
 // whoAndWhy returns the user's name and the reason that they have given, for the audit log.
 func (rc *requestContext) whoAndWhy() failures.Act {
 	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.params.text("why"))}
+}
+
+// params reads the parameters of a request. Its methods return no error: they return a zero value, and record the error
+// in err. [requestContext.handle] reports that after the handler has run, so a handler that changes something must
+// check err first.
+type params struct {
+	form      url.Values
+	pathValue func(name string) string
+	err       error // of the first parameter that could not be read
+}
+
+// readForm returns the query of a GET, and the query and the body of a POST. The body is a form, or a JSON object whose
+// values are strings, numbers, booleans or lists of them. maxBytes is only for the error's text.
+func readForm(r *http.Request, maxBytes int64) (url.Values, error) {
+	contentType := r.Header.Get("Content-Type")
+	if r.Method != http.MethodPost {
+		return url.ParseQuery(r.URL.RawQuery)
+	}
+	if r.ContentLength == 0 || strings.HasPrefix(contentType, "application/x-www-form-urlencoded") {
+		err := r.ParseForm()
+		return r.Form, err
+	}
+	var object map[string]any
+	body := json.NewDecoder(r.Body)
+	body.UseNumber()
+	if body.Decode(&object) != nil {
+		return nil, fmt.Errorf("send a form or a JSON object of at most %d bytes", maxBytes)
+	}
+	form := r.URL.Query()
+	for name, value := range object {
+		list, isList := value.([]any)
+		if !isList {
+			list = []any{value}
+		} else if len(list) == 0 && name == "number" {
+			// "number" lists the messages to replay or discard. A script whose search has found none would send an
+			// empty list. If that were ignored, the request would take all that its filter matches.
+			return nil, errors.New("number is an empty list")
+		}
+		for _, one := range list {
+			switch one.(type) {
+			case string, bool, json.Number:
+				form.Add(name, fmt.Sprint(one))
+			default:
+				return nil, fmt.Errorf("%.60q must be a text, a number, true or false", name)
+			}
+		}
+	}
+	return form, nil
+}
+
+func (p *params) text(name string) string { return p.form.Get(name) }
+
+// filter returns the parameter q: a search in the store's filter language, such as "queue:orders since:2h".
+func (p *params) filter() failures.Filter {
+	return failures.Filter(strings.TrimSpace(p.text("q")))
+}
+
+// parseParam reads a wildcard of the path, or else a parameter. A missing one is zero. If parse fails, it sets p.err.
+// want describes a valid value for that error, as in "a whole number".
+func parseParam[T any](p *params, name, want string, parse func(string) (T, error)) (value T) {
+	text := cmp.Or(p.pathValue(name), strings.TrimSpace(p.text(name)))
+	if text == "" {
+		return value
+	}
+	value, err := parse(text)
+	if err != nil {
+		p.err = cmp.Or(p.err, httpErrorf(http.StatusBadRequest, "%s must be %s, not %.60q", name, want, text))
+	}
+	return value
+}
+
+// number reads a whole number that is not negative. It must be below 2^62, so it fits an int64 with room to add to it.
+func (p *params) number(name string) int64 {
+	bits := 62
+	if name == "plan" { // a plan's id is a 32-bit integer in the database
+		bits = 31
+	}
+	parse := func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }
+	return int64(parseParam(p, name, "a whole number", parse))
+}
+
+func (p *params) flag(name string) bool {
+	return parseParam(p, name, "true or false", strconv.ParseBool)
+}
+
+func (p *params) rate() float64 {
+	return parseParam(p, "rate", "a number of messages a second", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+}
+
+const maxPageSize = 1000
+
+func (p *params) paging() failures.Paging {
+	size := parseParam(p, "size", fmt.Sprint("1 to ", maxPageSize), func(text string) (int, error) {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 || n > maxPageSize {
+			return 0, strconv.ErrRange
+		}
+		return n, nil
+	})
+	return failures.Paging{From: p.number("from"), Size: size}
+}
+
+// source returns the source queue that the parameters "broker" and "queue" name.
+func (p *params) source() incident.Source {
+	return incident.Source{Broker: p.text("broker"), Queue: p.text("queue")}
+}
+
+// A double click or a client's retry must not run an action twice. So a POST may carry an idempotency key. The first
+// request with a key claims it by adding a memo. The memo's value is a random id while the action runs, and then the
+// action's result as JSON. A repeated request waits for that result.
+
+const (
+	idempotencyKind = "request"
+	idempotencyTTL  = 24 * time.Hour
+
+	// idempotencyWait is how long a repeated request waits for the result of the first.
+	idempotencyWait = 30 * time.Second
+)
+
+// acceptsIdempotencyKey reports whether the route is an action of a user with a role, whose result can be stored.
+func (r route) acceptsIdempotencyKey() bool {
+	return r.method == http.MethodPost && r.role >= Reader && r.result == reflect.TypeFor[actionResult]()
+}
+
+// runIdempotent runs an action, unless this user has sent the same request with the same key before. Then it returns
+// the first result. If the action fails, the key is free again.
+func (rc *requestContext) runIdempotent(key string, r route) (result any, err error) {
+	claim := failures.Memo{
+		Kind:  idempotencyKind,
+		Key:   digest(digest(rc.user.Name) + digest(key) + digest(rc.r.URL.Path) + rc.params.form.Encode()),
+		Value: randomID(),
+		Until: time.Now().Add(idempotencyTTL),
+	}
+	began := time.Now()
+	for {
+		stored, err := rc.Store.Memos.Add(rc.ctx, claim) // returns the earlier memo, if there is one
+		if err != nil {
+			return nil, err
+		}
+		if stored.Value == claim.Value {
+			return runClaimed(rc, claim, r)
+		}
+		var firstResult actionResult
+		if err := json.Unmarshal([]byte(stored.Value), &firstResult); err == nil { // the first request has finished
+			if resubmitsCancelledDraft(rc, r, firstResult) {
+				// The new key is derived from the old one, so a double click still makes only one new plan.
+				return rc.runIdempotent(fmt.Sprint(key, " after ", firstResult.Plan), r)
+			}
+			return firstResult, nil
+		}
+		if time.Since(began) > idempotencyWait || rc.r.Context().Err() != nil {
+			return nil, httpErrorf(http.StatusConflict, "the same request is still at work, or its server has ended: see the audit log")
+		}
+		<-time.After(200 * time.Millisecond)
+	}
+}
+
+// resubmitsCancelledDraft reports whether a user has made a plan, has cancelled it, and has gone back to submit the
+// same form again. They want a new plan, and not the page of the cancelled one.
+func resubmitsCancelledDraft(rc *requestContext, r route, firstResult actionResult) bool {
+	if rc.isAPI || r.path != "plans" {
+		return false
+	}
+	p, err := rc.scopedStore.Plans.Get(rc.ctx, firstResult.Plan)
+	return err == nil && p.Stage == failures.Cancelled
+}
+
+// runClaimed runs the action whose key this request has claimed. It stores the result in the claim, or frees the key.
+func runClaimed(rc *requestContext, claim failures.Memo, r route) (any, error) {
+	result, err := r.run(rc)
+	err = cmp.Or(rc.params.err, err) // an invalid parameter counts as a failure too
+	if err != nil {
+		return nil, errors.Join(err, rc.Store.Memos.Remove(rc.ctx, claim.Kind, claim.Key))
+	}
+	text, _ := json.Marshal(result) // an actionResult has only texts and numbers
+	claim.Value = string(text)
+	// The action has worked, so an error here is not reported. A repeated request then gets a conflict.
+	_ = rc.Store.Memos.Change(rc.ctx, claim)
+	return result, nil
+}
+
+// inOneSnapshot makes all of a handler's queries use one snapshot of the database, which saves most round trips. It is
+// for routes that write nothing. A request with a filter keeps its separate transactions, because its search could hold
+// the connection for long.
+func (r route) inOneSnapshot() route {
+	run := r.run
+	r.run = func(rc *requestContext) (result any, err error) {
+		if rc.params.filter() != "" {
+			return run(rc)
+		}
+		outer := rc.ctx
+		shared, end := sqldb.ShareRead(outer)
+		rc.ctx = shared
+		defer func() {
+			rc.ctx = outer
+			err = cmp.Or(end(), err)
+		}()
+		// If a query of the shared read fails, only end reports that. The deferred function therefore prefers its error.
+		err = sqldb.Together(shared, func() (err error) {
+			result, err = run(rc)
+			return err
+		})
+		return result, err
+	}
+	return r
+}
+
+// This section writes a handler's result: as JSON for the API, and as a page or a redirect for a browser.
+
+// actionResult is the result of a handler that changes something, or that only leads to another page. A browser is
+// redirected to Location, and a program gets the fields as JSON.
+type actionResult struct {
+	Location string `json:"page"`            // the page that shows the result, relative to the console
+	Plan     int64  `json:"plan,omitempty"`  // the id of the plan that was made or changed, if any
+	Count    int64  `json:"count,omitempty"` // how many messages, rows or plans the action concerns
+
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// rawResponse is the result of a handler that writes its own response, such as a download. It is called after the
+// handler has returned without an error.
+type rawResponse func() error
+
+var rawResponseType = reflect.TypeFor[rawResponse]()
+
+func (rc *requestContext) writeResult(r route, result any) error {
+	if write, ok := result.(rawResponse); ok {
+		return write()
+	}
+	if rc.isAPI {
+		return rc.writeJSON(http.StatusOK, result)
+	}
+	if action, ok := result.(actionResult); ok {
+		// http.Redirect would make the URL absolute, and it does not know the prefix under which the console is
+		// mounted.
+		rc.w.Header().Set("Location", rc.relativeRoot()+action.Location)
+		rc.w.WriteHeader(http.StatusSeeOther)
+		return nil
+	}
+	return rc.render(http.StatusOK, r.page, result)
+}
+
+// relativeRoot returns the relative URL that leads from the requested page to the top of the console, such as "./../".
+func (rc *requestContext) relativeRoot() string {
+	return "./" + strings.Repeat("../", strings.Count(rc.r.URL.EscapedPath(), "/")-1)
+}
+
+// writeJSON sends result. It escapes the characters that a terminal would obey or not show, such as control codes.
+func (rc *requestContext) writeJSON(status int, result any) error {
+	text, err := json.Marshal(result)
+	if err != nil {
+		return err
+	}
+	rc.w.Header().Set("Content-Type", "application/json")
+	rc.w.WriteHeader(status)
+	_, _ = textfmt.TerminalJSON(rc.w).Write(append(text, '\n')) // an error means that the client has left
+	return nil
+}
+
+// setAttachment makes the response a file that no browser shows or runs.
+func (rc *requestContext) setAttachment(name string) {
+	rc.w.Header().Set("Content-Type", "application/octet-stream")
+	rc.w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
+}
+
+// streamJSONLines sends a file with one JSON line for each value that produce passes to write. After the first line it
+// is too late for an error status. An error then breaks the connection, so that the client does not take a part of the
+// file for the whole.
+func (rc *requestContext) streamJSONLines(name string, produce func(write func(any) error) error) rawResponse {
+	return func() error {
+		out := json.NewEncoder(textfmt.TerminalJSON(rc.w))
+		begun := false
+		rc.setAttachment(name)
+		err := produce(func(line any) error {
+			begun = true
+			return out.Encode(line)
+		})
+		if err != nil && begun {
+			panic(http.ErrAbortHandler)
+		}
+		return err
+	}
+}
+
+// This section turns a handler's error into a response: JSON for the API, and a page for a browser.
+
+// httpError is an error with the status and the text that the user gets. Its cause goes only into the log. Without a
+// cause, nothing is logged.
+type httpError struct {
+	status int
+	text   string
+	cause  error
+}
+
+func (e *httpError) Error() string { return e.text }
+
+func httpErrorf(status int, format string, args ...any) error {
+	return &httpError{status: status, text: fmt.Sprintf(format, args...)}
+}
+
+var statusBySentinel = map[error]int{
+	failures.ErrInvalid: http.StatusBadRequest, failures.ErrNotFound: http.StatusNotFound, failures.ErrConflict: http.StatusConflict,
+	failures.ErrOutside: http.StatusForbidden, failures.ErrNoStore: http.StatusServiceUnavailable,
+	failuredb.ErrNotMigrated: http.StatusServiceUnavailable,
+}
+
+// httpErrorOf decides what the user gets for an error. The text of an unexpected one stays in the log.
+func httpErrorOf(err error) *httpError {
+	if known, ok := errors.AsType[*httpError](err); ok {
+		return known
+	}
+	for sentinel, status := range statusBySentinel {
+		if errors.Is(err, sentinel) {
+			return &httpError{status: status, text: err.Error()}
+		}
+	}
+	for _, sentinel := range []error{store.ErrUnreachable, store.ErrBusy, store.ErrFull, store.ErrSchema, context.DeadlineExceeded} {
+		if errors.Is(err, sentinel) {
+			return &httpError{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures stay in their queues meanwhile", sentinel), err}
+		}
+	}
+	return &httpError{http.StatusInternalServerError, "something went wrong; the console's log says what", err}
+}
+
+type errorResponse struct {
+	Error  string `json:"error"`
+	Status int    `json:"status"`
+}
+
+func (rc *requestContext) respondWithError(err error) {
+	failure := rc.withWriteError(httpErrorOf(rc.explainNotFound(err)))
+	if failure.cause != nil && rc.r.Context().Err() == nil {
+		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", failure.cause)
+	}
+	page := "problem"
+	rc.w.Header().Del("Content-Disposition") // a download that has failed must not be saved as a file
+	if failure.status == http.StatusUnauthorized {
+		page = "sign-in"
+		rc.w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
+	}
+	response := errorResponse{failure.text, failure.status}
+	if rc.isAPI {
+		_ = rc.writeJSON(failure.status, response) // a text and a number can always be marshalled
+		return
+	}
+	if err := rc.render(failure.status, page, response); err != nil {
+		http.Error(rc.w, failure.text, failure.status)
+	}
+}
+
+// explainNotFound adds a hint if a user who has only some queues asks for a group, a message or a plan that is not
+// found: they may have followed a link from another team. The text is the same whether the thing exists or not. Other
+// errors are returned as they are.
+func (rc *requestContext) explainNotFound(err error) error {
+	pathNamesItem := rc.r.PathValue("group")+rc.r.PathValue("number")+rc.r.PathValue("plan") != ""
+	asksForItem := pathNamesItem && rc.r.Method == http.MethodGet
+	hasOnlySomeQueues := rc.scopedStore != nil && !rc.scopedStore.Whole()
+	if !asksForItem || !hasOnlySomeQueues || !errors.Is(err, failures.ErrNotFound) {
+		return err
+	}
+	missing, _, _ := strings.Cut(err.Error(), ": ") // the part that says what was not found
+	return httpErrorf(http.StatusNotFound, "%s in your queues. If it belongs to another team, ask %s", missing, rc.whomToAsk())
 }

@@ -27,7 +27,7 @@ var mayUse = map[string]string{
 	"cmd/holdfast/cli/publishcmd/publish.go":      ".Publish",             // new messages
 	"cmd/holdfast/cli/sidecar/worker_publish.go":  ".Publish",             // new messages
 	"cmd/holdfast/cli/sidecar/program_replier.go": ".Publish .OpenOutlet", // replies, which are new messages
-	"cmd/holdfast/app/open_embedded_names.go":     ".PublishMany",         // it is the driver's own method
+	"cmd/holdfast/app/open_embedded.go":           ".PublishMany",         // it is the driver's own method
 }
 
 // TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the checker of internal/operations/moves.

@@ -1,12 +1,15 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
+	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -146,4 +149,168 @@ func (c Config) checkExists() error {
 		return &EmbeddedError{err}
 	}
 	return nil
+}
+
+// On JetStream, a queue's full name is STREAM/CONSUMER. The embedded broker also accepts a plain name, which is the
+// consumer's name alone, so that a program can use the same names there as on RabbitMQ. The methods in this section
+// look up the full name, and pass it to the JetStream driver.
+
+// maxOwnerChanges bounds the retries of one lookup. The process that runs the server may exit at any time, and another
+// one then takes over.
+const maxOwnerChanges = 3
+
+// holdfastQueueSuffixes end the names of the queues that Holdfast keeps beside a service's queue.
+var holdfastQueueSuffixes = []string{".parked", ".hold", ".retry", ".due", ".exhausted"}
+
+// FullQueueName returns the name under which b consumes queue. Only the embedded broker changes the name. declaration
+// may be nil.
+func FullQueueName(ctx context.Context, b Broker, queue string, declaration *broker.Declaration) (string, error) {
+	if e, isEmbedded := b.(*embeddedBroker); isEmbedded {
+		return e.fullName(ctx, queue, *cmp.Or(declaration, &broker.Declaration{}))
+	}
+	return queue, nil
+}
+
+// SourceName implements [optional.SourceNamer].
+func (b *embeddedBroker) SourceName(ctx context.Context, queue string) (string, error) {
+	return b.fullName(ctx, queue, broker.Declaration{})
+}
+
+func isPlainName(queue string) bool { return queue != "" && !strings.Contains(queue, "/") }
+
+// consumerName replaces the dots in a queue's name, because JetStream allows none in the name of a consumer or a
+// stream.
+func consumerName(queue string) string { return strings.ReplaceAll(queue, ".", "_") }
+
+// fullName returns STREAM/CONSUMER for a plain name. If no such consumer exists yet, the stream is the exchange of the
+// first binding in d. Without a binding, the stream is named after the queue.
+func (b *embeddedBroker) fullName(ctx context.Context, queue string, d broker.Declaration) (string, error) {
+	if !isPlainName(queue) {
+		return queue, nil
+	}
+	if found, err := b.findConsumer(ctx, queue); found != "" || err != nil {
+		return found, err
+	}
+	stream := consumerName(queue)
+	if len(d.Bindings) > 0 {
+		stream = cmp.Or(d.Bindings[0].Exchange, stream)
+	}
+	return stream + "/" + consumerName(queue), nil
+}
+
+// findConsumer returns the full name of the consumer with a plain name, or "" if no stream has one. It fails if several
+// streams do.
+func (b *embeddedBroker) findConsumer(ctx context.Context, queue string) (string, error) {
+	if known, ok := b.fullNames.Load(queue); ok {
+		return known.(string), nil
+	}
+	sources, err := b.Sources(ctx) // the full names of the consumers
+	for try := 0; try < maxOwnerChanges && errors.Is(err, broker.ErrUnreachable); try++ {
+		sources, err = b.Sources(ctx)
+	}
+	sources = slices.DeleteFunc(sources, func(source string) bool { return path.Base(source) != consumerName(queue) })
+	switch {
+	case err != nil, len(sources) == 0:
+		return "", err
+	case len(sources) > 1:
+		return "", fmt.Errorf("%w: several queues are called %s: name one of %s", broker.ErrConfig, queue, strings.Join(sources, ", "))
+	}
+	b.fullNames.Store(queue, sources[0])
+	return sources[0], nil
+}
+
+// ResolveQueue implements [resolve.Driver]. A name that both a stream and a consumer have means the consumer.
+func (b *embeddedBroker) ResolveQueue(ctx context.Context, queue string) (string, error) {
+	if !isPlainName(queue) {
+		return queue, nil
+	}
+	source, suffix := cutHoldfastSuffix(queue)
+	full, err := b.findConsumer(ctx, source)
+	if full == "" {
+		return queue, err
+	}
+	return full + suffix, nil
+}
+
+// maxUnderscores bounds the result of OtherSpellings, which doubles with each underscore.
+const maxUnderscores = 4
+
+// OtherSpellings implements [resolve.Speller]. It returns the plain names that lead to a full name. Each underscore of
+// the consumer may have been typed as a dot, so shop/a_b has the spellings a_b and a.b.
+func (*embeddedBroker) OtherSpellings(_ context.Context, queue string) ([]string, error) {
+	_, consumer, isFull := strings.Cut(queue, "/")
+	if !isFull {
+		return nil, nil
+	}
+	words := strings.Split(consumer, "_")
+	if len(words) > maxUnderscores+1 { // leave out the spellings that mix dots and underscores
+		return []string{consumer, strings.Join(words, ".")}, nil
+	}
+	names := words[:1]
+	for _, word := range words[1:] {
+		var longer []string
+		for _, name := range names {
+			longer = append(longer, name+"_"+word, name+"."+word)
+		}
+		names = longer
+	}
+	return names, nil
+}
+
+// cutHoldfastSuffix splits the name of one of Holdfast's queues, such as orders.parked. Any other name has no suffix.
+func cutHoldfastSuffix(queue string) (source, suffix string) {
+	if suffix := path.Ext(queue); slices.Contains(holdfastQueueSuffixes, suffix) {
+		return strings.TrimSuffix(queue, suffix), suffix
+	}
+	return queue, ""
+}
+
+// QueueName implements [broker.QueueNamer]. It returns the full name for a plain one, with one exception: if a stream
+// has that name too, and has other consumers, the name stays as it is, and so means the whole stream.
+func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
+	if !isPlainName(queue) {
+		return queue
+	}
+	workQueue, suffix := cutHoldfastSuffix(queue)
+	full, _ := b.findConsumer(ctx, workQueue) // after an error, the caller's next request fails too
+	if full == "" {
+		return queue
+	}
+	sources, err := b.Sources(ctx)
+	isOtherConsumerOfStream := func(source string) bool { return source != full && path.Dir(source) == queue }
+	if err != nil || slices.ContainsFunc(sources, isOtherConsumerOfStream) {
+		return queue
+	}
+	return full + suffix
+}
+
+// Declare implements [broker.Declarer].
+func (b *embeddedBroker) Declare(ctx context.Context, queue string, d broker.Declaration) error {
+	queue, err := b.fullName(ctx, queue, d)
+	if err != nil {
+		return err
+	}
+	return b.Broker.Declare(ctx, queue, d)
+}
+
+// Publish implements [broker.Publisher].
+func (b *embeddedBroker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
+	send, end := b.PublishMany(ctx)
+	defer end()
+	return send.AndWait(target, m)
+}
+
+// PublishMany implements [broker.Serial].
+func (b *embeddedBroker) PublishMany(ctx context.Context) (broker.Send, func()) {
+	send, end := b.Broker.PublishMany(ctx)
+	return func(target broker.Target, m *broker.Message) (func() error, error) {
+		if isPlainName(target.Queue) {
+			found, err := b.findConsumer(ctx, target.Queue)
+			if err != nil {
+				return nil, err
+			}
+			target.Queue = cmp.Or(found, target.Queue)
+		}
+		return send(target, m)
+	}, end
 }

@@ -4,13 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // This file decides which work queues of a broker serve watches for alarms. The list is made anew for each poll, from
@@ -205,4 +211,154 @@ func (b *siteBroker) deadLetterSources() []string {
 		}
 	}
 	return all
+}
+
+// storedQueues is what serve's database knows about one broker's queues.
+type storedQueues struct {
+	failed     []string // the store has failed messages of them
+	controlled []string // they are paused, or can be because their consumers report to serve now
+	tracked    []string // the work queues that have a state from earlier polls
+	reported   []string // their consumers have reported at some time
+
+	expected                  []string // they would be missed if they vanished
+	unwell                    []string // they may raise an alarm
+	deadLetterQueuesWithState []string // dead-letter queues that have a state of their own
+}
+
+// storedOn picks the queues of one broker out of what the database knows.
+func storedOn(brokerName string, directory queuestate.Directory, failed []incident.Source) (stored storedQueues) {
+	for _, source := range failed {
+		if source.Broker == brokerName {
+			stored.failed = append(stored.failed, source.Queue)
+		}
+	}
+	for source, entry := range directory.Queues {
+		if source.Broker != brokerName {
+			continue
+		}
+		if entry.KeepsDeadLetters {
+			stored.deadLetterQueuesWithState = append(stored.deadLetterQueuesWithState, source.Queue)
+			continue
+		}
+		stored.tracked = append(stored.tracked, source.Queue)
+		if entry.Expected {
+			stored.expected = append(stored.expected, source.Queue)
+		}
+		if entry.Unwell {
+			stored.unwell = append(stored.unwell, source.Queue)
+		}
+		if entry.HasReported {
+			stored.reported = append(stored.reported, source.Queue)
+		}
+		if entry.Replicas > 0 || entry.Paused() { // Replicas are the consumers' processes that report now
+			stored.controlled = append(stored.controlled, source.Queue)
+		}
+	}
+	return stored
+}
+
+// queueNameCache caches the list of a broker's queues for a minute, if its driver can list them.
+type queueNameCache struct {
+	listable bool // the driver can list; set by the first call of current
+	queues   []string
+	err      error     // of the last try
+	at       time.Time // of the last try
+}
+
+// current returns the queues, or nil if the driver cannot list them. After an error it keeps the old list, unless the
+// incomplete new one is longer.
+func (c *queueNameCache) current(ctx context.Context, driver any) []string {
+	var list func(context.Context) ([]string, error)
+	switch lister := driver.(type) {
+	case optional.SourceLister:
+		list = lister.Sources
+	case optional.QueueLister:
+		list = lister.QueueNames
+	default:
+		return nil
+	}
+	c.listable = true
+	if time.Since(c.at) < time.Minute {
+		return c.queues
+	}
+	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
+	defer cancel()
+	found, err := list(ctx)
+	c.at = time.Now()
+	c.err = err
+	if err == nil || len(found) > len(c.queues) {
+		c.queues = slices.DeleteFunc(found, isNamedForDeadLetters)
+	}
+	return c.queues
+}
+
+// retryIfNeverListed lets the next call of current ask the broker at once, if the last try has failed and no older list
+// exists.
+func (c *queueNameCache) retryIfNeverListed() {
+	if c.err != nil && len(c.queues) == 0 {
+		c.at = time.Time{}
+	}
+}
+
+// groupsOf returns the queues TOPIC/GROUP of a topic. It returns nil if the broker has no topics, or the name already
+// has a group.
+func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string) []string {
+	if !resolve.HasTopics(driver) || strings.Contains(topic, "/") {
+		return nil
+	}
+	return resolve.GroupsAmong(c.current(ctx, driver), topic)
+}
+
+// isNamedForDeadLetters reports whether a queue, or the topic of a TOPIC/GROUP, is named as a dead-letter queue. Its
+// consumer is then a job that redrives dead letters now and then, which must not be taken for a service that has
+// stopped.
+func isNamedForDeadLetters(queue string) bool {
+	topic, _, _ := strings.Cut(queue, "/")
+	return queuename.Unmistakable(topic)
+}
+
+// watchCoverage says which queues the last poll of a [queueWatch] has covered.
+type watchCoverage struct {
+	examined []string // the watched queues that are known to exist, which the doctor should examine
+	gaps     []string // sentences for people about what is not watched
+}
+
+func (w *queueWatch) lastCoverage() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
+
+// noteCoverage records which queues the doctor should examine, and what serve cannot watch. It logs a warning when
+// there are more such gaps than before. ranked has all queues that were chosen, also those beyond maxWatchedQueues.
+func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
+	coverage := &watchCoverage{examined: slices.DeleteFunc(slices.Clone(ranked), func(name string) bool { return !w.answers[name].exists })}
+	if n := len(ranked) - maxWatchedQueues; n > 0 {
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve watches at most %d queues of %s. It leaves out %d, such as %.100q: list some under ignore", maxWatchedQueues, w.Name, n, ranked[maxWatchedQueues]))
+	}
+	// RabbitMQ, which has a VHost, needs no such limit: the doctor gets all queues from the management API at once.
+	if n := len(coverage.examined); n > maxAskedQueues && view.VHost == "" {
+		coverage.examined = coverage.examined[:maxAskedQueues]
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("The doctor examines only %d of the %d watched queues of %s", maxAskedQueues, n, w.Name))
+	}
+	if err := w.whyListIsIncomplete(view); err != nil && w.shouldReportIncompleteList(err) {
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
+	}
+	if uncounted := slices.Sorted(maps.Keys(w.lastScan().uncountedSince)); len(uncounted) > 0 {
+		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve cannot count the dead letters in %.100q on %s, so new ones raise no alarm", uncounted[0], w.Name))
+	}
+	if len(coverage.gaps) > len(w.lastCoverage().gaps) {
+		w.logger.Warn("holdfast: " + strings.Join(coverage.gaps, ". "))
+	}
+	w.latest.Store(coverage)
+}
+
+// shouldReportIncompleteList reports whether people should be told that the list of queues is incomplete, for the
+// reason err.
+func (w *queueWatch) shouldReportIncompleteList(err error) bool {
+	switch {
+	case w.shouldWatch == nil: // the watch needs no list
+		return false
+	case errors.Is(err, errNotScanned): // serve has only just started
+		return false
+	case errors.Is(err, errNoQueueList): // this broker never has a list
+		return w.onlyWatches
+	}
+	return true
 }

@@ -48,7 +48,7 @@ var inboxMutations = []mutation{
 		name: "database-error-is-duplicate",
 		harm: "`Once` takes a message for a duplicate while the database is down.",
 		in:   "inbox",
-		from: `return Result{}, fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err)`,
+		from: `return Result{}, outageIfUnmigrated(fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err))`,
 		to:   "",
 		pkg:  "inbox", test: "TestOnce_a_database_that_is_down_runs_nothing",
 	},

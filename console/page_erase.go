@@ -37,11 +37,11 @@ func eraseValue(rc *requestContext) (erasePage, error) {
 	case rc.r.URL.Query().Has("value"):
 		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
 	case rc.params.flag("confirm"):
-		page.Erasure, err = rc.Store.Erase(rc.ctx, field, value, rc.params.text("hash"), rc.whoAndWhy())
+		page.Erasure, err = rc.Store.EraseByField(rc.ctx, field, value, rc.params.text("hash"), rc.whoAndWhy())
 	default:
 		page.Field = field
 		page.value = value
-		page.Erasure, err = rc.Store.PreviewErase(rc.ctx, field, value)
+		page.Erasure, err = rc.Store.PreviewEraseByField(rc.ctx, field, value)
 	}
 	return page, err
 }

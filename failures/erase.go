@@ -25,9 +25,9 @@ import (
 // An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It has three
 // steps. It reads all messages to find those with the value. In one transaction, it deletes them, and scrubs the other
 // tables, which means replacing the value by ***. Then it rewrites the search index, and has the database purge the
-// deleted rows. Start at [Store.Erase].
+// deleted rows. Start at [Store.EraseByField].
 
-// Erasure says what [Store.Erase] has removed, or would remove. It never contains the erased value.
+// Erasure says what [Store.EraseByField] has removed, or would remove. It never contains the erased value.
 type Erasure struct {
 	Erased     bool     `json:"erased"`     // false in a preview
 	Messages   []int64  `json:"messages"`   // their numbers
@@ -35,7 +35,7 @@ type Erasure struct {
 	Cancelled  []int64  `json:"cancelled"`  // open plans that have the value, or one of the messages
 	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
 	Remains    []string `json:"remains"`    // where the value may still be
-	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.Erase]
+	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.EraseByField]
 
 	// UnreadableCause says why the Unreadable bodies could not be checked.
 	UnreadableCause string `json:"unreadable_cause,omitempty"`
@@ -57,8 +57,8 @@ type eraser struct {
 	db database
 }
 
-// PreviewErase returns what [Store.Erase] would do now. It writes nothing.
-func (s *Store) PreviewErase(ctx context.Context, field, value string) (Erasure, error) {
+// PreviewEraseByField returns what [Store.EraseByField] would do now. It writes nothing.
+func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (Erasure, error) {
 	e, err := s.findErasable(ctx, field, value)
 	if err != nil {
 		return Erasure{}, err
@@ -71,7 +71,7 @@ func (s *Store) PreviewErase(ctx context.Context, field, value string) (Erasure,
 	return e.Erasure, err
 }
 
-// Erase deletes each message that has a value, and replaces the value in groups, plans and the audit log.
+// EraseByField deletes each message that has a value, and replaces the value in groups, plans and the audit log.
 // It cannot be undone. If it is interrupted, call it again.
 //
 // With a field, such as body.customer.id or header.tenant, it deletes only the messages in which that field has the
@@ -80,7 +80,7 @@ func (s *Store) PreviewErase(ctx context.Context, field, value string) (Erasure,
 //
 // It returns [ErrConflict] if it would affect other messages or plans than the preview with this hash. An empty hash
 // accepts any.
-func (s *Store) Erase(ctx context.Context, field, value, hash string, by Act) (Erasure, error) {
+func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by Act) (Erasure, error) {
 	e, err := s.findErasable(ctx, field, value)
 	if err != nil {
 		return Erasure{}, err

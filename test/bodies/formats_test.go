@@ -202,7 +202,7 @@ func TestFormats_are_erased_alike(t *testing.T) {
 	s := newSample(t)
 	store, _ := storeWith(t, s.messages...)
 	s.check(t, question{"42", func(o record) int { return truth(o.customer == 42) }}, func(value string) (ids []string, _ triage.Unchecked) {
-		e, err := store.Erase(t.Context(), "body.order.customer.id", value, "", anna)
+		e, err := store.EraseByField(t.Context(), "body.order.customer.id", value, "", anna)
 		must(t, err)
 		for _, number := range e.Messages {
 			ids = append(ids, s.messages[number-1].ID)

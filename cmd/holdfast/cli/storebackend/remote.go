@@ -87,12 +87,12 @@ func (r remoteRecords) DismissRestore(ctx context.Context, by failures.Act) erro
 	return r.api.Post(ctx, "restore/dismiss", params("why", by.Why), &struct{}{})
 }
 
-func (r remoteRecords) PreviewErase(ctx context.Context, field, value string) (e failures.Erasure, err error) {
+func (r remoteRecords) PreviewEraseByField(ctx context.Context, field, value string) (e failures.Erasure, err error) {
 	err = r.api.Post(ctx, "erase", params("field", field, "value", value), &e)
 	return e, err
 }
 
-func (r remoteRecords) Erase(ctx context.Context, field, value, hash string, by failures.Act) (e failures.Erasure, err error) {
+func (r remoteRecords) EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (e failures.Erasure, err error) {
 	err = r.api.Post(ctx, "erase", params("field", field, "value", value, "confirm", true, "hash", hash, "why", by.Why), &e)
 	return e, err
 }

@@ -66,7 +66,7 @@ func readValueToErase(ctx context.Context, session *storesession.Session) (strin
 
 // previewErasure shows what would be erased, and goes on to erase it if a person at a terminal agrees.
 func previewErasure(ctx context.Context, session *storesession.Session, field, value, why string) error {
-	erasure, err := session.PreviewErase(ctx, field, value)
+	erasure, err := session.PreviewEraseByField(ctx, field, value)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func eraseValue(ctx context.Context, session *storesession.Session, field, value
 	if hash == "" {
 		session.Notef("without --hash, this also erases messages that arrived after any preview")
 	}
-	erasure, err := session.Erase(ctx, field, value, hash, session.AuditAction(why))
+	erasure, err := session.EraseByField(ctx, field, value, hash, session.AuditAction(why))
 	if err == nil {
 		printErasure(session, erasure)
 	}

@@ -20,7 +20,7 @@ const consoleOfHeld = "/^held$/^console"
 const oneBugSample = "^TestOneBug$/^broker$/^command$|^TestOneBug$/^broker$/^only-held$|^TestOneBug$/^broker$/^stopped$|^TestOneBug$/^store$/^serve$|^TestSpellings$"
 
 // concurrent is the code that make test-servers runs with the race detector.
-const concurrent = ". ./internal/consumer/engine ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
+const concurrent = ". ./internal/consumer/engine ./internal/producer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
 	"./internal/driver/hold ./internal/driver/lease ./internal/base/netfault ./internal/driver/sift ./cmd/holdfast/cli/sidecar"
 
 // These long tests of concurrent packages use one goroutine. The race detector would only slow them down.

@@ -287,7 +287,9 @@ func TestSingleActiveWarnsOfAnIgnoredPrefetch(t *testing.T) {
 				})
 				ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 				defer stop()
-				wantClass(t, holdfast.Consume(ctx, b, c.cfg), nil)
+				if err := holdfast.Consume(ctx, b, c.cfg); err != nil {
+					t.Fatal(err)
+				}
 				if warned.Load() != c.warns {
 					t.Errorf("warned: %v", warned.Load())
 				}

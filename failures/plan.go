@@ -18,7 +18,8 @@ import (
 //	trial.go            a replay sends a few messages first, and stops if they fail again
 //	outcome.go          records what became of each copy
 //
-// This file has the plan and the request for one as callers see them, and plan_record.go has the stored form.
+// This file has the plan and the request for one as callers see them, and plan_record.go has the stored form, and
+// makes and audits each change of its stage.
 
 // Stage is how far a plan has come. The set is closed.
 type Stage string

@@ -284,7 +284,7 @@ var parts = []part{
 	{name: "main-job", in: makeTestServers, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
-		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestCannotWrite_|^TestWatch_shows_|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$|^TestMigrate_says_"},
+		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestCannotWrite_|^TestWatch_shows_|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$|^TestMigrate_fails_|^TestARoleThatMayNotMigrate"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/fidelity", run: "OnRabbitMQ$"},
 		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},

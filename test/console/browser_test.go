@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -149,14 +150,18 @@ func (b *tab) awaitText(texts ...string) {
 func (b *tab) click(text string) {
 	b.Helper()
 	b.clicks++
-	b.until(`[...document.querySelectorAll("a, button:enabled, summary, label")].some((e) => {
+	// The page that a click opens may replace this one before the script's result has come back. The next poll must
+	// then not wait for a control that is gone, so the tab remembers its last click.
+	id := rand.Text()
+	b.until(`sessionStorage.lastClick == $? || [...document.querySelectorAll("a, button:enabled, summary, label")].some((e) => {
 		if (!e.checkVisibility() || !e.innerText.trim().startsWith($?)) return false;
 		e.scrollIntoView({block: "center", inline: "nearest"});
 		const box = e.getClientRects()[0];
 		if (!e.contains(document.elementFromPoint(box.x + Math.min(box.width / 2, 20), box.y + box.height / 2)) || scrollX) return false;
+		sessionStorage.lastClick = $?;
 		e.click();
 		return true;
-	})`, text)
+	})`, id, text, id)
 }
 
 // fill types into the visible field with this name.

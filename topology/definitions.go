@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/jsonerror"
 )
 
 // definitions are those parts of RabbitMQ's definitions that are read; users,
@@ -37,7 +37,7 @@ func ParseDefinitions(text []byte, vhost string) (t Topology, err error) {
 	var d definitions
 	dec := json.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&d); err != nil {
-		return Topology{}, fmt.Errorf("topology: definitions, line %d: %w", lineAt(text, offsetOf(err, dec)), inputfile.ExplainJSON(text, err))
+		return Topology{}, fmt.Errorf("topology: definitions, line %d: %w", lineAt(text, offsetOf(err, dec)), jsonerror.Explain(text, err))
 	}
 	inVHost := func(name *string) bool { return name == nil || *name == vhost }
 	for _, e := range d.Exchanges {

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/jsonerror"
 )
 
 // ManifestVersion is the one version that is read and written.
@@ -24,7 +24,7 @@ func Parse(text []byte) (m Manifest, err error) {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&m); err != nil {
-		return Manifest{}, fmt.Errorf("topology: line %d: %w", lineAt(text, offsetOf(err, dec)), inputfile.ExplainJSON(text, err))
+		return Manifest{}, fmt.Errorf("topology: line %d: %w", lineAt(text, offsetOf(err, dec)), jsonerror.Explain(text, err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return Manifest{}, fmt.Errorf("topology: line %d: there is more than one manifest", lineAt(text, dec.InputOffset()))

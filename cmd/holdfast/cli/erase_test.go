@@ -27,6 +27,18 @@ func TestEraseInAScriptKeepsToItsPreview(t *testing.T) {
 	})
 }
 
+func TestEraseReadsAValueAsPeopleSaveIt(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		for _, saved := range []string{"ö@x\n", "\ufeffö@x\r\n", "\xff\xfe\xf6\x00@\x00x\x00\r\x00\n\x00"} {
+			o.storeFailures("ö@x is blocked")
+			o.want(o.runWith(saved, "erase", "--yes"), cmdutil.ExitOK, "Erased 1 message")
+		}
+		for _, saved := range []string{"\xf6@x\r\n", "o\x00@\x00x\x00"} { // Windows-1252, and UTF-16 without its mark
+			o.want(o.runWith(saved, "erase", "--yes"), cmdutil.ExitUsage, "line 1 is not UTF-8")
+		}
+	})
+}
+
 func TestEraseOnATerminalKeepsToItsPreview(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		arrive := func() { o.storeFailures("c42@x is blocked") }

@@ -7,6 +7,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Limit is a size in bytes.
@@ -26,8 +30,28 @@ type TooLargeError struct{ Limit Limit }
 
 func (e TooLargeError) Error() string { return fmt.Sprintf("it is larger than %d MiB", e.Limit>>20) }
 
-// Text returns a file as UTF-8 without a byte order mark. Errors of the file are of type [*fs.PathError].
+// NotUTF8Error reports text in another encoding. To read it anyway would change its names and ids.
+type NotUTF8Error struct{ Line int }
+
+func (e NotUTF8Error) Error() string {
+	return fmt.Sprintf("line %d is not UTF-8: save the file as UTF-8", e.Line)
+}
+
+// Text returns a file as UTF-8 without a byte order mark. Its errors are of type [*fs.PathError].
 func Text(path string, limit Limit) ([]byte, error) {
+	text, err := UncheckedText(path, limit)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkText(text); err != nil {
+		return nil, &fs.PathError{Op: "read", Path: path, Err: err}
+	}
+	return text, nil
+}
+
+// UncheckedText is like [Text], but passes on what is not UTF-8. It suits PEM, whose parser skips the text between
+// blocks, which tools write in any encoding.
+func UncheckedText(path string, limit Limit) ([]byte, error) {
 	data, err := Bytes(path, limit)
 	if err != nil {
 		return nil, err
@@ -54,7 +78,13 @@ func Bytes(path string, limit Limit) ([]byte, error) {
 }
 
 // ReadText returns a stream as [Text] returns a file.
-func ReadText(r io.Reader, limit Limit) ([]byte, error) { return ReadAll(decode(r), limit) }
+func ReadText(r io.Reader, limit Limit) ([]byte, error) {
+	text, err := ReadAll(decode(r), limit)
+	if err != nil {
+		return nil, err
+	}
+	return text, checkText(text)
+}
 
 // ReadAll returns a stream unchanged.
 func ReadAll(r io.Reader, limit Limit) ([]byte, error) {
@@ -64,3 +94,19 @@ func ReadAll(r io.Reader, limit Limit) ([]byte, error) {
 	}
 	return data, err
 }
+
+// decode removes a byte order mark, and converts the UTF-16 that it may announce.
+func decode(r io.Reader) io.Reader { return transform.NewReader(r, unicode.BOMOverride(transform.Nop)) }
+
+func checkText(text []byte) error {
+	number := 0
+	for line := range bytes.Lines(text) {
+		if number++; !isText(line) {
+			return NotUTF8Error{Line: number}
+		}
+	}
+	return nil
+}
+
+// isText also refuses zero bytes, because UTF-16 without a byte order mark is often valid UTF-8.
+func isText(line []byte) bool { return utf8.Valid(line) && bytes.IndexByte(line, 0) < 0 }

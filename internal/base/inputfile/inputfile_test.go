@@ -1,7 +1,7 @@
 package inputfile
 
 import (
-	"encoding/json"
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -39,22 +39,45 @@ func FuzzLinesLoseNothing(f *testing.F) {
 		_, _ = NewLines(strings.NewReader("\xff\xfe"+text), Line).Next()
 		lines := NewLines(strings.NewReader("\ufeff"+text), Line)
 		for want := range strings.Lines(text) {
-			if got, _ := lines.Next(); string(got) != want {
+			got, err := lines.Next()
+			if _, isRefused := errors.AsType[NotUTF8Error](err); isRefused && !isText([]byte(want)) {
+				return
+			}
+			if string(got) != want {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}
 	})
 }
 
-func TestCommonMistakesInJSONAreNamed(t *testing.T) {
-	for text, want := range map[string]string{
-		" \n": "empty", `{"a":`: "in the middle", "{ // b\n}": "no comments", "{“a”:1}": "double quotes", "[1,\n]": "no comma",
-		"{\u00a0}": "no-break", "{\x00}\x00": "UTF-8", "[1 2]": "invalid character",
+func TestTextThatIsNotUTF8IsRefusedWithItsLine(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	for saved, want := range map[string]error{
+		"a\r\nb\r\ngr\xf6\xdfe\r\n": NotUTF8Error{Line: 3}, // Windows-1252
+		"\ufeffa\nZo\xeb Smith":         NotUTF8Error{Line: 2},
+		"a\x00b\x00\n\x00":             NotUTF8Error{Line: 1}, // UTF-16 without a byte order mark
+		"größe \ufffd\n":                nil,
 	} {
-		err := ExplainJSON([]byte(text), json.NewDecoder(strings.NewReader(text)).Decode(new(any)))
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", text, err)
+		if err := os.WriteFile(path, []byte(saved), 0o600); err != nil {
+			t.Fatal(err)
 		}
+		_, file := Text(path, Small)
+		_, stream := ReadText(strings.NewReader(saved), Small)
+		var line error
+		for lines := NewLines(strings.NewReader(saved), Small); line == nil; {
+			_, line = lines.Next()
+		}
+		if !errors.Is(file, want) || !errors.Is(stream, want) || !errors.Is(line, cmp.Or(want, io.EOF)) {
+			t.Errorf("%q: the file: %v; the stream: %v; its lines: %v; want %v", saved, file, stream, line, want)
+		}
+	}
+}
+
+// An export that was killed can end in the middle of a character. Its whole lines must still be read.
+func TestALastLineMayBeCutOff(t *testing.T) {
+	const cut = "gr\xc3"
+	if got, err := NewLines(strings.NewReader(cut), Small).Next(); string(got) != cut || !errors.Is(err, io.EOF) {
+		t.Errorf("%q, %v", got, err)
 	}
 }
 

@@ -3,12 +3,11 @@ package inputfile
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // Lines reads a text of any length line by line. Like [Text], it accepts UTF-8, and UTF-16 with a byte order mark.
@@ -19,7 +18,9 @@ type Lines struct {
 }
 
 // NewLines returns a reader of r that fails at a line of more than limit bytes.
-func NewLines(r io.Reader, limit Limit) *Lines { return &Lines{text: decode(r), limit: limit} }
+func NewLines(r io.Reader, limit Limit) *Lines {
+	return &Lines{text: bufio.NewReader(decode(r)), limit: limit}
+}
 
 // Next returns a line with its line break. The last one comes with [io.EOF], and may be empty.
 func (l *Lines) Next() ([]byte, error) {
@@ -34,7 +35,12 @@ func (l *Lines) Next() ([]byte, error) {
 			return nil, fmt.Errorf("line %d: %w", l.number, TooLargeError{l.limit})
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
-			return bytes.Join(append(parts, part), nil), err
+			line := bytes.Join(append(parts, part), nil)
+			// A file that was cut off in the middle of a character is still UTF-8, and its other lines are whole.
+			if !isText(bytes.TrimRight(line, string(utf8.RuneError))) {
+				return nil, NotUTF8Error{Line: l.number}
+			}
+			return line, err
 		}
 		parts = append(parts, bytes.Clone(part)) // the next read overwrites part
 	}
@@ -78,62 +84,4 @@ func Spool(r io.Reader, limit Limit, use func(io.ReadSeeker) error) error {
 		return err
 	}
 	return use(file)
-}
-
-// decode removes a byte order mark, and converts the UTF-16 that it may announce.
-func decode(r io.Reader) *bufio.Reader {
-	text := bufio.NewReader(r)
-	switch {
-	case skip(text, "\xef\xbb\xbf"): // UTF-8, which needs no conversion
-	case skip(text, "\xff\xfe"):
-		return bufio.NewReader(&utf16Reader{source: text, order: binary.LittleEndian})
-	case skip(text, "\xfe\xff"):
-		return bufio.NewReader(&utf16Reader{source: text, order: binary.BigEndian})
-	}
-	return text
-}
-
-// skip consumes prefix if r begins with it, and reports whether it did.
-func skip(r *bufio.Reader, prefix string) bool {
-	start, _ := r.Peek(len(prefix)) // if reading fails, start is short, and the caller's own read tries again
-	if string(start) != prefix {
-		return false
-	}
-	_, _ = r.Discard(len(prefix))
-	return true
-}
-
-// utf16Reader converts UTF-16 to UTF-8.
-type utf16Reader struct {
-	source  io.Reader
-	order   binary.ByteOrder
-	unit    [2]byte      // the buffer of next
-	decoded bytes.Buffer // UTF-8 that Read has not returned yet
-	err     error        // from source, io.EOF included; returned once decoded is empty
-}
-
-func (u *utf16Reader) Read(p []byte) (int, error) {
-	for u.err == nil && u.decoded.Len() < len(p) {
-		r := u.next()
-		if u.err != nil {
-			break
-		}
-		if utf16.IsSurrogate(r) { // the first of two units; an invalid pair gives U+FFFD
-			r = utf16.DecodeRune(r, u.next())
-		}
-		u.decoded.WriteRune(r)
-	}
-	if u.decoded.Len() == 0 {
-		return 0, u.err
-	}
-	return u.decoded.Read(p)
-}
-
-// next reads one 16-bit unit. If that fails, it sets u.err.
-func (u *utf16Reader) next() rune {
-	_, u.err = io.ReadFull(u.source, u.unit[:])
-	if errors.Is(u.err, io.ErrUnexpectedEOF) {
-		u.err = errors.New("the UTF-16 text ends in the middle of a character")
-	}
-	return rune(u.order.Uint16(u.unit[:]))
 }

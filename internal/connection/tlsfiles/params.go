@@ -38,7 +38,7 @@ func (p Params) Load() (*tls.Config, error) {
 
 // ReadFile reads the file that a parameter names. Errors omit the path, because people paste secrets in its place.
 func ReadFile(parameter, path string) (data []byte, err error) {
-	data, err = inputfile.Text(path, inputfile.PEM)
+	data, err = inputfile.UncheckedText(path, inputfile.PEM)
 	var failed *fs.PathError
 	if errors.As(err, &failed) {
 		return nil, fmt.Errorf("%s must name a readable file: %w", parameter, failed.Err)

@@ -2,13 +2,14 @@ package content
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 var (
@@ -28,21 +29,8 @@ func hasBOM(b []byte) bool {
 // WithoutBOM converts a text that begins with a byte order mark to UTF-8 without the mark. It returns other texts
 // unchanged.
 func WithoutBOM(text []byte) []byte {
-	switch {
-	case bytes.HasPrefix(text, bomUTF16LE):
-		text = fromUTF16(text, binary.LittleEndian)
-	case bytes.HasPrefix(text, bomUTF16BE):
-		text = fromUTF16(text, binary.BigEndian)
-	}
-	return bytes.TrimPrefix(text, bomUTF8)
-}
-
-func fromUTF16(text []byte, order binary.ByteOrder) []byte {
-	units := make([]uint16, len(text)/2)
-	for i := range units {
-		units[i] = order.Uint16(text[2*i:])
-	}
-	return []byte(string(utf16.Decode(units)))
+	text, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), text) // the decoders replace what is invalid, and never fail
+	return text
 }
 
 // checkAndDecodeCharset returns an error if an edited body is not in the declared charset, although the original was.
@@ -56,7 +44,8 @@ func checkAndDecodeCharset(charset string, body, original []byte) ([]byte, error
 	case !fits && inCharset(normalized, original): // if the original does not fit either, the declared charset is wrong
 		return nil, fmt.Errorf("the message is labelled %.60q, but the edited body has another charset: convert it first, and give that file with --body", charset)
 	case fits && strings.HasPrefix(normalized, "utf16"):
-		return bytes.TrimPrefix(fromUTF16(body, utf16Order(normalized, body)), bomUTF8), nil
+		text, err := unicode.UTF16(utf16Order(normalized, body), unicode.IgnoreBOM).NewDecoder().Bytes(body)
+		return bytes.TrimPrefix(text, bomUTF8), err
 	case hasBOM(original):
 		// Many parsers refuse a byte order mark, so it is overlooked only if the original has one too. Otherwise it
 		// stays in the result, and CheckJSON reports it.
@@ -67,12 +56,12 @@ func checkAndDecodeCharset(charset string, body, original []byte) ([]byte, error
 
 // utf16Order returns the byte order that the charset's name gives. If it gives none, the body's byte order mark
 // decides, or else its first character, whose high byte is zero if it is ASCII. body must not be empty.
-func utf16Order(name string, body []byte) binary.ByteOrder {
+func utf16Order(name string, body []byte) unicode.Endianness {
 	looksBigEndian := bytes.HasPrefix(body, bomUTF16BE) || body[0] == 0
 	if name == "utf16be" || name == "utf16" && looksBigEndian {
-		return binary.BigEndian
+		return unicode.BigEndian
 	}
-	return binary.LittleEndian
+	return unicode.LittleEndian
 }
 
 // inCharset reports whether body can be in this charset, whose name is in lower case and without - and _.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/jsonerror"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
@@ -72,7 +72,7 @@ func ParseBaseline(content []byte) (*Baseline, error) {
 	in := json.NewDecoder(bytes.NewReader(content))
 	in.DisallowUnknownFields()
 	if err := in.Decode(&b); err != nil {
-		return nil, fmt.Errorf("doctor: baseline%s: %w", errorLineSuffix(content, err), inputfile.ExplainJSON(content, err))
+		return nil, fmt.Errorf("doctor: baseline%s: %w", errorLineSuffix(content, err), jsonerror.Explain(content, err))
 	}
 	if _, err := in.Token(); err != io.EOF {
 		return nil, errors.New("doctor: baseline: there is more text after the JSON object")

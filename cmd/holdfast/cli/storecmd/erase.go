@@ -2,7 +2,6 @@ package storecmd
 
 import (
 	"context"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
@@ -59,9 +59,11 @@ func readValueToErase(ctx context.Context, session *storesession.Session) (strin
 	if session.StdinTerminal {
 		return session.Ask(ctx, "Address or id to erase:"), ctx.Err()
 	}
-	const maxBytes = 4096
-	value, err := io.ReadAll(io.LimitReader(session.Stdin, maxBytes))
-	return string(value), err
+	value, err := inputfile.ReadText(session.Stdin, inputfile.Small)
+	if err != nil {
+		return "", cmdutil.Usagef("the value on stdin: %v", err)
+	}
+	return string(value), nil
 }
 
 // previewErasure shows what would be erased, and goes on to erase it if a person at a terminal agrees.

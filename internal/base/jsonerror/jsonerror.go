@@ -1,4 +1,5 @@
-package inputfile
+// Package jsonerror explains the mistakes that people make when they write JSON by hand.
+package jsonerror
 
 import (
 	"bytes"
@@ -8,8 +9,8 @@ import (
 	"io"
 )
 
-// ExplainJSON adds the cause to an error from decoding text, if the mistake is a common one.
-func ExplainJSON(text []byte, err error) error {
+// Explain adds the cause to an error from decoding text, if the mistake is a common one.
+func Explain(text []byte, err error) error {
 	cause := ""
 	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
 	switch {

@@ -70,7 +70,7 @@ func connectJetStream(url string) (jetstream.JetStream, error) {
 
 // serveNATS writes its URL to a file in dir.
 func serveNATS(ctx context.Context, dir string) error {
-	s, err := embedded.Start(filepath.Join(dir, "nats"), embedded.Options{Listen: "127.0.0.1:0"})
+	s, err := embedded.Start(filepath.Join(dir, "nats"), embedded.Options{Listen: "127.0.0.1:0", NoSync: true}) // as NATS runs by default
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ type lockOwner struct {
 	Token string `json:"token,omitempty"` // which the listener requires
 
 	Starting   bool `json:"starting,omitempty"`    // also set while it stops: other processes wait in both cases
-	SyncAlways bool `json:"sync_always,omitempty"` // as in [Options]
+	SyncAlways bool `json:"sync_always,omitempty"` // the opposite of [Options.NoSync]
 
 	WriteFailure string `json:"write_failure,omitempty"` // why the server cannot write, and needs a restart
 }

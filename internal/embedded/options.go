@@ -29,9 +29,9 @@ type Options struct {
 	// messages.
 	Wait time.Duration
 
-	// SyncAlways flushes to the disk before each acknowledgement, so that a
-	// power loss costs nothing that was acknowledged.
-	SyncAlways bool
+	// NoSync confirms a message before it is on the disk, so a power loss can take the last two minutes. It is for
+	// demos and tests.
+	NoSync bool
 
 	// MustExist refuses a folder on which no broker has run, with a [NoBrokerError].
 	MustExist bool
@@ -55,7 +55,7 @@ func (o Options) Check() error { return o.apply(new(server.Options)) }
 
 // apply writes the options into the server's own.
 func (o Options) apply(to *server.Options) error {
-	to.SyncAlways = o.SyncAlways
+	to.SyncAlways = !o.NoSync
 	to.DontListen = o.Listen == ""
 	if to.DontListen {
 		return nil

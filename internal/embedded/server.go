@@ -95,7 +95,7 @@ func (s *Server) start(o Options) error {
 		if addr := s.nats.Addr(); addr != nil {
 			s.url = "nats://" + addr.String()
 		}
-		err = s.lock.writeOwner(lockOwner{URL: s.url, Token: s.token, SyncAlways: o.SyncAlways})
+		err = s.lock.writeOwner(lockOwner{URL: s.url, Token: s.token, SyncAlways: !o.NoSync})
 	}
 	if err != nil {
 		return errors.Join(err, s.Close())

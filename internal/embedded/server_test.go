@@ -159,11 +159,11 @@ func TestWait_is_bounded_and_the_folder_is_kept_until_reading_ends(t *testing.T)
 	stop(t, s)
 }
 
-func TestSyncAlways_reaches_the_server(t *testing.T) {
-	for _, want := range []bool{false, true} {
-		s := start(t, t.TempDir(), Options{SyncAlways: want})
+func TestTheServerSyncsUnlessToldNotTo(t *testing.T) {
+	for options, want := range map[Options]bool{{}: true, {NoSync: true}: false} {
+		s := start(t, t.TempDir(), options)
 		if got := s.nats.JetStreamConfig().SyncAlways; got != want {
-			t.Errorf("got %v, want %v", got, want)
+			t.Errorf("%+v: syncs = %v, want %v", options, got, want)
 		}
 	}
 }

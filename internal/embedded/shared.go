@@ -62,17 +62,16 @@ func Share(ctx context.Context, dir string, o Options) (*Shared, error) {
 	s.options.MustExist = true
 	if conn != nil { // another process is the owner
 		_ = conn.Close() // it was only a test
-		s.warnOfIgnoredOptions()
+		s.warnOfOtherPort()
 	}
 	return s, nil
 }
 
-func (s *Shared) warnOfIgnoredOptions() {
+func (s *Shared) warnOfOtherPort() {
 	_, port, _ := net.SplitHostPort(s.options.Listen) // Start has checked it
 	otherPort := port != "0" && !strings.HasSuffix(s.owner.URL, ":"+port)
-	lacksSync := s.options.SyncAlways && !s.owner.SyncAlways
-	if s.options.Logger != nil && (otherPort || lacksSync) {
-		s.options.Logger.Warn("holdfast: another process runs the embedded broker without your listen or sync: give all processes the same URL", "pid", s.owner.PID)
+	if s.options.Logger != nil && otherPort {
+		s.options.Logger.Warn("holdfast: another process runs the embedded broker on another port than your listen: give all processes the same URL", "pid", s.owner.PID)
 	}
 }
 
@@ -132,7 +131,7 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 			s.owner = inUse.owner
 			s.process.Store(&ownerProcess{dir: s.dir, owner: s.owner})
 			// If this process takes over later, it must flush to the disk as often as the owner has.
-			s.options.SyncAlways = s.options.SyncAlways || s.owner.SyncAlways
+			s.options.NoSync = s.options.NoSync && !s.owner.SyncAlways
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(inUse.URL, "nats://"))
 			if err == nil {
 				return conn, nil

@@ -57,7 +57,7 @@ func startEmbedded(t *testing.T) *embeddedServer {
 
 func (e *embeddedServer) start(t *testing.T) {
 	t.Helper()
-	server, err := embedded.Start(e.dir, embedded.Options{})
+	server, err := embedded.Start(e.dir, embedded.Options{NoSync: true})
 	if err != nil {
 		t.Fatal(err)
 	}

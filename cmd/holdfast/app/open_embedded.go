@@ -107,7 +107,7 @@ func EmbeddedFolder(address string) string {
 	return dir
 }
 
-// ParseEmbedded parses a URL such as embedded:DIR?listen=127.0.0.1:4222&sync=always, whose options set those of
+// ParseEmbedded parses a URL such as embedded:DIR?listen=127.0.0.1:4222&sync=never, whose options set those of
 // [embedded.Options]. The folder is the text between the colon and the question mark, without URL decoding.
 func ParseEmbedded(address string) (dir string, opts embedded.Options, err error) {
 	_, rest, _ := strings.Cut(address, ":")
@@ -123,10 +123,10 @@ func ParseEmbedded(address string) (dir string, opts embedded.Options, err error
 		switch {
 		case name == "listen":
 			opts.Listen = values[0]
-		case name == "sync" && values[0] == "always":
-			opts.SyncAlways = true
+		case name == "sync" && (values[0] == "always" || values[0] == "never"):
+			opts.NoSync = values[0] == "never"
 		case name == "sync":
-			return "", opts, errors.New("the option sync of embedded:DIR must be always")
+			return "", opts, errors.New("the option sync of embedded:DIR must be always or never")
 		default:
 			return "", opts, fmt.Errorf("embedded:DIR has the options listen and sync, but not %q", name)
 		}

@@ -17,7 +17,7 @@ import (
 
 func TestEmbedded_starts_on_its_folder_and_lets_go_of_it(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	for _, url := range []string{"embedded:" + dir, "EMBEDDED:" + dir + "?sync=always"} {
+	for _, url := range []string{"embedded:" + dir, "EMBEDDED:" + dir + "?sync=always", "embedded:" + dir + "?sync=never"} {
 		b, err := Open(t.Context(), Config{URL: url})
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +146,7 @@ func TestEmbedded_refuses_what_it_cannot_do(t *testing.T) {
 		"embedded://" + dir:                               "one slash or none",
 		"embedded:" + dir + "?listen=0.0.0.0:4222":        "loopback",
 		"embedded:" + dir + "?listen=u:secret@127.0.0.1:": "address and a port",
-		"embedded:" + dir + "?sync=never":                 "must be always",
+		"embedded:" + dir + "?sync=often":                 "must be always or never",
 		"embedded:" + dir + "?lisen=127.0.0.1:0":          `"lisen"`,
 		"embedded:" + dir + "?%zzsecret":                  "cannot be read",
 	} {

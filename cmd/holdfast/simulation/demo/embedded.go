@@ -37,7 +37,7 @@ type Embedded struct {
 // OpenEmbedded starts the broker in the demo's folder, and creates the stream and the consumer for the orders. listen
 // is as in [embedded.Options].
 func OpenEmbedded(ctx context.Context, dir, listen string) (*Embedded, error) {
-	server, err := embedded.Start(BrokerIn(dir), embedded.Options{Listen: listen})
+	server, err := embedded.Start(BrokerIn(dir), embedded.Options{Listen: listen, NoSync: true})
 	if err != nil {
 		return nil, err
 	}

@@ -1,32 +1,47 @@
 package holdfast
 
 import (
+	"context"
 	"errors"
-	"runtime"
+	"log/slog"
+	"strings"
 	"testing"
-
-	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 )
 
-func TestBatchErrorsAreListedInTheOrderOfTheBatch(t *testing.T) {
-	failed := BatchErrors{10: errors.New("declined"), 2: errors.New("unknown card")}
-	if got, want := failed.Error(), "errors of a batch:\n2: unknown card\n10: declined"; got != want {
-		t.Errorf("the text is %q, want %q", got, want)
+func TestResultsHasTheErrorOfEachMessage(t *testing.T) {
+	declined, lost := errors.New("declined"), errors.New("connection lost")
+	for returned, want := range map[error][]error{nil: {nil, declined}, lost: {lost, lost}} {
+		got := BatchHandler(func(ctx context.Context, batch []*Message) error {
+			Fail(ctx, batch[0], nil)
+			Fail(ctx, batch[1], declined)
+			Fail(ctx, batch[1], errors.New("a second mark"))
+			return returned
+		}).Results(t.Context(), []*Message{{}, {}})
+		if !errors.Is(got[0], want[0]) || !errors.Is(got[1], want[1]) || !errors.Is(got[1], declined) {
+			t.Errorf("after %v: got %v, want %v", returned, got, want)
+		}
 	}
 }
 
-// After one failure, inbox.Batch lists every message of the batch. The consumer builds that text to look for a deadlock.
-func TestTheTextOfBatchErrorsAllocatesInProportionToItsLength(t *testing.T) {
-	const bound = 20 // times the length, which leaves room for a buffer that grows
-	failed := BatchErrors{}
-	for i := range batching.MaxSize {
-		failed[i] = batching.ErrRunAgain
+func TestAMarkWithoutEffectIsLogged(t *testing.T) {
+	var log strings.Builder
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
+	failure := errors.New("a secret")
+	markLate := func(id string, returned error) {
+		var mark func()
+		BatchHandler(func(ctx context.Context, batch []*Message) error {
+			mark = func() { Fail(ctx, batch[0], failure) }
+			return returned
+		}).Results(t.Context(), []*Message{{ID: id}})
+		mark()
 	}
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	text := failed.Error()
-	runtime.ReadMemStats(&after)
-	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > bound*uint64(len(text)) {
-		t.Errorf("a text of %d bytes has allocated %d", len(text), allocated)
+	markLate("done", nil)
+	markLate("failed", context.DeadlineExceeded) // it runs again anyway
+	Fail(t.Context(), &Message{ID: "outside"}, failure)
+	for text, want := range map[string]bool{"id=done": true, "id=outside": true, "id=failed": false, "a secret": false} {
+		if strings.Contains(log.String(), text) != want {
+			t.Errorf("%q in the log: want %v, got\n%s", text, want, &log)
+		}
 	}
 }

@@ -140,26 +140,20 @@ func ExampleBusy() {
 	// attempt 1
 }
 
-// A batch handler gives each message its own verdict, and those without an error are done.
-// Do not return BatchErrors from a transaction that then rolls back, because the work for
-// the other messages would be lost. For a transaction, use Batch of package inbox.
+// A batch handler marks the messages that have failed, and returns nil. The others are then done.
 func ExampleBatchHandler() {
 	b := brokerWith("orders", `{"ID":1}`, `{"ID":`, `{"ID":3}`)
 	defer b.Close()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	index := func(_ context.Context, batch []*holdfast.Message) error {
-		failed := holdfast.BatchErrors{}
-		for i, m := range batch {
+	index := func(ctx context.Context, batch []*holdfast.Message) error {
+		for _, m := range batch {
 			var o order
 			if err := json.Unmarshal(m.Body, &o); err != nil {
-				failed[i] = holdfast.Malformed(err)
+				holdfast.Fail(ctx, m, holdfast.Malformed(err))
 				continue
 			}
 			fmt.Println("indexed order", o.ID) // a service collects them for one bulk request
-		}
-		if len(failed) > 0 {
-			return failed
 		}
 		return nil
 	}

@@ -30,10 +30,10 @@ func TestBatch_with_All_runs_the_rest_in_one_transaction(t *testing.T) {
 		batch := inbox.Batch[int]{
 			NoRecords:   true,
 			Transaction: func(_ context.Context, fn func(int, store.InboxTx) error) error { return fn(0, nil) },
-			All: func(_ context.Context, _ int, messages []*holdfast.Message) error {
+			All: func(ctx context.Context, _ int, messages []*holdfast.Message) error {
 				sizes = append(sizes, len(messages))
 				if len(sizes) == 1 {
-					return holdfast.BatchErrors{size / 2: errors.New("declined")}
+					holdfast.Fail(ctx, messages[size/2], errors.New("declined"))
 				}
 				return nil
 			},

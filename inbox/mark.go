@@ -89,9 +89,7 @@ func recordMarkChange(ctx context.Context, change markChange) {
 	if !samePosition(change.from, change.to) {
 		log := batching.InboxLogOf(ctx)
 		log.MovedMark.Store(true)
-		// The consumer may run a failed batch again to learn whether it had committed. Had it, the event would now be
-		// stale. So if the second run moves the mark in the same way, which this text identifies, the first was rolled back.
-		log.AddWrite(fmt.Sprintf("%q %q %d %d", change.consumer, change.aggregate, change.to.Sequence, change.to.Time.UnixNano()))
+		log.AddWrite()
 	}
 	next := markUndoLog{markChange: change}
 	if last, ok := handlercall.MemoOf(ctx).Get().(markUndoLog); ok && !last.ended {

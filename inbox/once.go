@@ -69,7 +69,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 		return Result{}, err
 	}
 	if !call.aside.Load() { // SetAside sets it, if fn calls that
-		batching.InboxLogOf(ctx).AddWrite(key) // lets the consumer find out whether a failed batch has committed
+		batching.InboxLogOf(ctx).AddWrite()
 		return Result{Outcome: Applied}, nil
 	}
 	// fn has put the message off with SetAside. With a record, it would be a duplicate when it comes back.
@@ -95,7 +95,8 @@ func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, fn func(
 			_ = openEvent(ctx).undoAll(ctx, tx, key.consumer)
 		}
 	}()
-	err := applyAndCheck(ctx, tx, fn)
+	// A message that fn marks as failed must lose its record too.
+	err := batching.MarkAsError(ctx, func(ctx context.Context) error { return applyAndCheck(ctx, tx, fn) })
 	applied = err == nil
 	return err
 }

@@ -93,8 +93,7 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if log.Shared && log.MovedMark.Load() { // the handler's call has several messages, and any of them may have moved the mark
 		return splitBatch(ctx, tx, consumer)
 	}
-	// Tell a batch's consumer that the inbox was used. AddWrite takes an id only for a write that a second run would skip.
-	log.AddWrite(nil)
+	log.AddWrite()
 	row := asideOf(consumer, m, reason, note)
 	if err = tx.PutAside(ctx, row); errors.Is(err, store.ErrOtherMessage) {
 		// A different message with this id is set aside already. Rows without an id never conflict, so store this one

@@ -131,17 +131,12 @@ func (t *paymentTable) apply(ctx context.Context, body []byte) error {
 // applyAll is the handler of a batch.
 func (t *paymentTable) applyAll(ctx context.Context, tx pgx.Tx, batch []*holdfast.Message) error {
 	ids := make([]int, len(batch))
-	failed := holdfast.BatchErrors{}
 	for i, m := range batch {
 		ids[i] = t.parse(m.Body)
-		if err := t.decline(ids[i]); err != nil {
-			failed[i] = err
-		}
+		holdfast.Fail(ctx, m, t.decline(ids[i]))
 	}
-	if _, err := tx.Exec(ctx, "INSERT INTO "+t.name+" SELECT unnest($1::bigint[])", ids); err != nil {
-		return err
-	}
-	return failed
+	_, err := tx.Exec(ctx, "INSERT INTO "+t.name+" SELECT unnest($1::bigint[])", ids)
+	return err
 }
 
 func (t *paymentTable) batchHandler() holdfast.BatchHandler {

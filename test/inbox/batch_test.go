@@ -47,28 +47,38 @@ func inOnce(apply applyFunc) applyFunc {
 	}
 }
 
-func applyEach(ctx context.Context, tx transaction, batch []*holdfast.Message, apply applyFunc) holdfast.BatchErrors {
-	failed := holdfast.BatchErrors{}
-	for i, m := range batch {
+// applyEach marks the messages that fail, and reports whether there are any.
+func applyEach(ctx context.Context, tx transaction, batch []*holdfast.Message, apply applyFunc) (failed bool) {
+	for _, m := range batch {
 		if err := apply(ctx, tx, m); err != nil {
-			failed[i] = err
+			holdfast.Fail(ctx, m, err)
+			failed = true
 		}
 	}
 	return failed
 }
 
-// byHand is a batch handler with a transaction of its own. end says what the transaction's function returns.
-func byHand(s *service, apply applyFunc, end func(holdfast.BatchErrors) error) holdfast.BatchHandler {
+var errRollBack = errors.New("roll back")
+
+// byHand is a batch handler with a transaction of its own. After a mark, the transaction's function returns afterMark.
+func byHand(s *service, apply applyFunc, afterMark error) holdfast.BatchHandler {
 	return func(ctx context.Context, batch []*holdfast.Message) error {
-		var failed holdfast.BatchErrors
-		err := s.in(ctx, func(tx transaction) error {
-			failed = applyEach(ctx, tx, batch, apply)
-			return end(failed)
+		return s.in(ctx, func(tx transaction) error {
+			if applyEach(ctx, tx, batch, apply) {
+				return afterMark
+			}
+			return nil
 		})
-		if err != nil {
+	}
+}
+
+// hidingRollback returns nil although the transaction was rolled back.
+func hidingRollback(handler holdfast.BatchHandler) holdfast.BatchHandler {
+	return func(ctx context.Context, batch []*holdfast.Message) error {
+		if err := handler(ctx, batch); !errors.Is(err, errRollBack) {
 			return err
 		}
-		return failed
+		return nil
 	}
 }
 
@@ -80,15 +90,12 @@ func batchForms(s *service, guard func(applyFunc) applyFunc, apply applyFunc) ma
 		"Each with Once": batch{Consumer: "books", Transaction: s.batchTransaction, Each: guard(inOnce(apply))}.Handle,
 		"NoRecords":      batch{NoRecords: true, Transaction: s.batchTransaction, Each: guard(inOnce(apply))}.Handle,
 		"All": batch{Consumer: "books", Transaction: s.batchTransaction, All: func(ctx context.Context, tx transaction, all []*holdfast.Message) error {
-			return applyEach(ctx, tx, all, guard(apply))
-		}}.Handle,
-		"commits with errors": byHand(s, guard(inOnce(apply)), func(holdfast.BatchErrors) error { return nil }),
-		"rolls back with errors": byHand(s, guard(inOnce(apply)), func(failed holdfast.BatchErrors) error {
-			if len(failed) > 0 {
-				return failed
-			}
+			applyEach(ctx, tx, all, guard(apply))
 			return nil
-		}),
+		}}.Handle,
+		"commits with errors":    byHand(s, guard(inOnce(apply)), nil),
+		"returns its rollback":   byHand(s, guard(inOnce(apply)), errRollBack),
+		"rolls back with errors": hidingRollback(byHand(s, guard(inOnce(apply)), errRollBack)),
 	}
 }
 
@@ -172,14 +179,17 @@ func applyPlainly(ctx context.Context, tx transaction, m *holdfast.Message) erro
 	return tx.apply(ctx, m.ID)
 }
 
-func TestBatch_that_always_rolls_back_acknowledges_nothing(t *testing.T) {
-	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
-		for _, apply := range []applyFunc{inOnce(applyPlainly), inSequence(applyPlainly)} {
-			handler := byHand(s, apply, func(failed holdfast.BatchErrors) error { return failed })
-			if books := consumeInBatches(t, handler, "a", "b", "c"); books.Held != 3 {
-				t.Errorf("%+v", books)
-			}
+func TestBatch_without_the_inbox_commits_the_messages_that_it_has_not_marked(t *testing.T) {
+	apply := func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+		if strings.HasSuffix(m.ID, "bad") {
+			return holdfast.Malformed(errors.New("no amount"))
 		}
+		return tx.apply(ctx, m.ID)
+	}
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
+		consumeInBatches(t, byHand(s, apply, nil), "a", "bad", "b")
+		consumeInBatches(t, byHand(s, apply, errRollBack), "c", "bad", "d")
+		s.wantEffects(t, "a", "b", "c", "d")
 	})
 }
 

@@ -142,19 +142,14 @@ func TestBatch_on_MySQL_that_commits_after_a_deadlock_loses_nothing(t *testing.T
 	eachMySQLService(t, func(t *testing.T, s mysqlService) {
 		apply := s.deadlockOnce(returned)
 		consumeInBatches(t, func(ctx context.Context, batch []*holdfast.Message) error {
-			failed := holdfast.BatchErrors{}
-			err := s.inTx(ctx, func(tx *sql.Tx, _ store.InboxTx) error {
+			return s.inTx(ctx, func(tx *sql.Tx, _ store.InboxTx) error {
 				victim := slices.IndexFunc(batch, func(m *holdfast.Message) bool { return m.ID == "victim" })
 				for n := range batch {
 					i := (victim + 1 + n) % len(batch) // it comes last
-					failed[i] = apply(ctx, tx, batch[i])
+					holdfast.Fail(ctx, batch[i], apply(ctx, tx, batch[i]))
 				}
 				return nil
 			})
-			if err != nil {
-				return err
-			}
-			return failed
 		}, "a", "b", "c", "victim", "d", "e")
 		s.wantEffects(t, "a", "b", "c", "victim", "d", "e")
 	})

@@ -5,6 +5,7 @@ package scenario
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -81,29 +82,35 @@ func (s *service) withOneUpsert(ctx context.Context, all []*delivery) error {
 	})
 }
 
-func listErrors(all []*delivery, apply func(*delivery) error) holdfast.BatchErrors {
-	failed := holdfast.BatchErrors{}
+// markErrors reports whether an event has failed.
+func markErrors(ctx context.Context, all []*delivery, apply func(*delivery) error) (failed bool) {
 	for _, d := range inLockOrder(all) {
 		if err := apply(d); err != nil {
-			failed[d.index] = err
+			holdfast.Fail(ctx, d.message, err)
+			failed = true
 		}
 	}
 	return failed
 }
 
 func (s *service) inSeparateTransactions(ctx context.Context, all []*delivery) error {
-	return listErrors(all, func(d *delivery) error { return s.allOrNothing(ctx, []*delivery{d}) })
+	markErrors(ctx, all, func(d *delivery) error { return s.allOrNothing(ctx, []*delivery{d}) })
+	return nil
 }
 
-// listErrorsAndRollBack returns BatchErrors from inside the transaction. So the unlisted events are not committed either.
+// listErrorsAndRollBack returns nil, although the unmarked events are not committed either.
 func (s *service) listErrorsAndRollBack(ctx context.Context, all []*delivery) error {
-	return s.inTransaction(ctx, all, func(tx pgx.Tx) error {
-		failed := listErrors(all, func(d *delivery) error { return s.reportOutage(s.apply(ctx, tx, d, s.inbox.guards()), d) })
-		if len(failed) > 0 {
-			return failed
+	errRollBack := errors.New("some events have failed")
+	err := s.inTransaction(ctx, all, func(tx pgx.Tx) error {
+		if markErrors(ctx, all, func(d *delivery) error { return s.reportOutage(s.apply(ctx, tx, d, s.inbox.guards()), d) }) {
+			return errRollBack
 		}
 		return nil
 	})
+	if errors.Is(err, errRollBack) {
+		return nil
+	}
+	return err
 }
 
 // listErrorsAndCommit also commits whatever the inbox has written for the failed events.
@@ -118,13 +125,8 @@ func (s *service) withSavepoints(ctx context.Context, all []*delivery) error {
 }
 
 func (s *service) commitAndList(ctx context.Context, all []*delivery, apply func(pgx.Tx, *delivery) error) error {
-	var failed holdfast.BatchErrors
-	err := s.inTransaction(ctx, all, func(tx pgx.Tx) error {
-		failed = listErrors(all, func(d *delivery) error { return apply(tx, d) })
+	return s.inTransaction(ctx, all, func(tx pgx.Tx) error {
+		markErrors(ctx, all, func(d *delivery) error { return apply(tx, d) })
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return failed
 }

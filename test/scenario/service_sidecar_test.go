@@ -159,13 +159,9 @@ func (s *service) answerLine(ctx context.Context, line string, out io.Writer) er
 	for _, r := range requests {
 		batch = append(batch, &holdfast.Message{ID: r.MessageID, Body: r.Body, Attempt: r.Attempt, Lap: r.Lap})
 	}
-	err := handle(ctx, batch)
-	failed, listed := errors.AsType[holdfast.BatchErrors](err)
+	errs := holdfast.BatchHandler(handle).Results(ctx, batch)
 	for i, r := range requests {
-		if listed {
-			err = failed[i]
-		}
-		_, _ = fmt.Fprintf(out, "{\"id\":%q,\"verdict\":%q}\n", r.ID, s.answer(err))
+		_, _ = fmt.Fprintf(out, "{\"id\":%q,\"verdict\":%q}\n", r.ID, s.answer(errs[i]))
 	}
 	return nil
 }

@@ -42,7 +42,6 @@ type service struct {
 type delivery struct {
 	event
 	message *holdfast.Message
-	index   int // in its batch
 
 	flawed, fixed bool
 	trouble       int // the status with which the service fails, or 0
@@ -114,8 +113,8 @@ func (s *service) handleBatch(ctx context.Context, batch []*holdfast.Message) er
 
 // beginCall ends the process if it cannot record the call, because the judge would be blind.
 func (s *service) beginCall(batch ...*holdfast.Message) (all []*delivery, end func()) {
-	for i, m := range batch {
-		all = append(all, &delivery{event: eventOf(m), message: m, index: i})
+	for _, m := range batch {
+		all = append(all, &delivery{event: eventOf(m), message: m})
 	}
 	began, err := s.calls.begin(context.Background(), all)
 	if err != nil {
@@ -164,9 +163,6 @@ func (s *service) ping(ctx context.Context) error {
 }
 
 func isOutage(err error) bool {
-	if errors.As(err, new(holdfast.BatchErrors)) {
-		return false
-	}
 	return errors.As(err, new(net.Error)) || errors.As(err, new(*pgconn.ConnectError)) || errors.Is(err, pgconn.ErrConnClosed) ||
 		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

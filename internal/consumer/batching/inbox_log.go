@@ -7,7 +7,6 @@ package batching
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -31,7 +30,6 @@ type InboxLog struct {
 	AppliesTogether atomic.Bool
 
 	used       atomic.Bool // see Used
-	writes     sync.Map    // its keys are the ids given to AddWrite
 	identified atomic.Bool // the inbox was asked for the id of one of the call's messages
 	stray      bool        // InboxLogOf made this log for a context that comes from no handler
 }
@@ -39,25 +37,16 @@ type InboxLog struct {
 // A handler may give the inbox a context of its own, such as context.Background(). The inbox then cannot find the
 // handler's log, and its writes are "stray": they are only counted, for the whole process. But the handler also asks the
 // inbox for the ids of its messages, and those messages still lead to the log.
-var (
-	logsByMessage sync.Map // from *broker.Message to *InboxLog, while a handler runs
-	strayWrites   atomic.Uint64
-)
+var strayWrites atomic.Uint64
 
 // Watch makes [InboxLog.Used] true if there is a stray write during a call of the handler. Call it before the handler,
 // and call end afterwards.
 //
-// The write may be another handler's, so it counts only if this one has asked the inbox for the id of one of these
+// The write may be another handler's, so it counts only if this one has asked the inbox for the id of one of its
 // messages. Otherwise a handler that uses no inbox would be taken for idempotent, and its effects would be repeated.
-func (l *InboxLog) Watch(batch []*broker.Message) (end func()) {
+func (l *InboxLog) Watch() (end func()) {
 	before := strayWrites.Load()
-	for _, m := range batch {
-		logsByMessage.Store(m, l)
-	}
 	return func() {
-		for _, m := range batch {
-			logsByMessage.Delete(m)
-		}
 		if l.identified.Load() && strayWrites.Load() != before {
 			l.used.Store(true)
 		}
@@ -66,9 +55,8 @@ func (l *InboxLog) Watch(batch []*broker.Message) (end func()) {
 
 // NoteIdentified notes that the inbox was asked for the id of m.
 func NoteIdentified(m *broker.Message) {
-	log, _ := logsByMessage.Load(m)
-	if l, watched := log.(*InboxLog); watched {
-		l.identified.Store(true)
+	if call := running(m); call != nil && call.Inbox != nil {
+		call.Inbox.identified.Store(true)
 	}
 }
 
@@ -89,40 +77,13 @@ func InboxLogOf(ctx context.Context) *InboxLog {
 	return &InboxLog{stray: !fromHandler}
 }
 
-// AddWrite notes a write in the handler's transaction. Once some writes are committed, such as the record of a
-// message's id, the inbox skips them in a later call. For these, id is a comparable value by which [InboxLog.Compare]
-// recognizes the write. For others it is nil.
-func (l *InboxLog) AddWrite(id any) {
+// AddWrite notes a write in the handler's transaction.
+func (l *InboxLog) AddWrite() {
 	l.used.Store(true)
 	if l.stray {
 		strayWrites.Add(1)
-	}
-	if id != nil {
-		l.writes.Store(id, nil)
 	}
 }
 
 // Used reports whether there was any write. If so, the handler had a transaction, which an error may have rolled back.
 func (l *InboxLog) Used() bool { return l.used.Load() }
-
-// CanCompare reports whether any write had an id. If not, calling the handler a second time for [InboxLog.Compare]
-// would prove nothing, and only repeat its effects.
-func (l *InboxLog) CanCompare() bool {
-	for range l.writes.Range {
-		return true
-	}
-	return false
-}
-
-// Compare finds out whether the handler has committed its transaction, given the log of a second call with the same
-// messages. A write that the second call has skipped proves a commit. If it has repeated all of them, the first call
-// rolled back. Both results are false if no write had an id.
-func (l *InboxLog) Compare(second *InboxLog) (committed, rolledBack bool) {
-	for id := range l.writes.Range {
-		if _, repeated := second.writes.Load(id); !repeated {
-			return true, false
-		}
-		rolledBack = true // so far, every write was repeated
-	}
-	return false, rolledBack
-}

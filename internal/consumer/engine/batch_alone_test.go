@@ -33,18 +33,17 @@ func TestBatch_parks_no_message_that_has_not_failed_alone(t *testing.T) {
 				t.Run(fmt.Sprint(name, "/listed=", listed, "/", ladder), func(t *testing.T) {
 					eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
 						cfg := holdfast.ConsumerConfig{Policy: holdfast.Policy{Ladder: ladder, Laps: 2, Hold: 2 * time.Second, Classify: sqlstate.Classify}}
-						cfg.Batch = holdfast.BatchConfig{Wait: 200 * time.Millisecond, Handler: func(_ context.Context, batch []*holdfast.Message) error {
+						cfg.Batch = holdfast.BatchConfig{Wait: 200 * time.Millisecond, Handler: func(ctx context.Context, batch []*holdfast.Message) error {
 							if !hasRow7(batch) {
 								return nil
 							}
 							if !listed {
 								return verdict
 							}
-							all := holdfast.BatchErrors{}
-							for i := range batch {
-								all[i] = verdict
+							for _, m := range batch {
+								holdfast.Fail(ctx, m, verdict)
 							}
-							return all
+							return nil
 						}}
 						withConsumerAfter(t, with(cfg), publishTwenty, func(tr *fixture) {
 							tr.advance(time.Minute)
@@ -79,17 +78,16 @@ func TestBatch_holds_only_the_row_that_a_trigger_refuses(t *testing.T) {
 func TestBatch_does_not_hold_the_rows_behind_one_that_aborts_the_transaction(t *testing.T) {
 	t.Parallel()
 	cfg := holdfast.ConsumerConfig{Policy: holdfast.Policy{Classify: sqlstate.Classify}}
-	cfg.Batch.Handler = func(_ context.Context, batch []*holdfast.Message) error {
-		failed := holdfast.BatchErrors{}
-		for i, m := range batch {
-			switch {
-			case m.ID == "row7":
-				failed[i] = sqlError("P0001")
-			case len(failed) > 0:
-				failed[i] = sqlError("25P02")
+	cfg.Batch.Handler = func(ctx context.Context, batch []*holdfast.Message) error {
+		var aborted error
+		for _, m := range batch {
+			holdfast.Fail(ctx, m, aborted)
+			if m.ID == "row7" {
+				holdfast.Fail(ctx, m, sqlError("P0001"))
+				aborted = sqlError("25P02")
 			}
 		}
-		return failed
+		return nil
 	}
 	withConsumerAfter(t, cfg, publishTwenty, func(tr *fixture) {
 		tr.advance(time.Second)

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,19 +30,50 @@ func TestBatch_parks_only_the_bad_message(t *testing.T) {
 		fail     func(ctx context.Context, b batch, i int) error
 		maxCalls int32
 	}{
-		"its own verdict": {func(_ context.Context, _ batch, i int) error { return holdfast.BatchErrors{i: bad} }, 2},
-		"an error":        {func(context.Context, batch, int) error { return bad }, 11},
-		"park":            {func(context.Context, batch, int) error { return holdfast.Park(bad) }, 11},
-		"a panic":         {func(context.Context, batch, int) error { panic(bad) }, 11},
-		"goexit":          {func(context.Context, batch, int) error { runtime.Goexit(); return nil }, 11},
-		"a wrong index":   {func(context.Context, batch, int) error { return holdfast.BatchErrors{20: bad} }, 11},
-		"wrapped":         {func(context.Context, batch, int) error { return errors.Join(bad, holdfast.BatchErrors{}) }, 11},
-		"a timeout":       {func(ctx context.Context, _ batch, _ int) error { <-ctx.Done(); return ctx.Err() }, 21},
-		"hanging":         {func(context.Context, batch, int) error { <-time.After(10 * time.Minute); return nil }, 21},
-		"a sorted batch": {func(_ context.Context, b batch, i int) error {
-			slices.Reverse(b)
-			return holdfast.BatchErrors{len(b) - 1 - i: bad}
+		"its own verdict": {func(ctx context.Context, b batch, i int) error { holdfast.Fail(ctx, b[i], bad); return nil }, 2},
+		"another context": {func(_ context.Context, b batch, i int) error {
+			holdfast.Fail(context.Background(), b[i], bad)
+			return nil
+		}, 2},
+		"a copy":     {func(ctx context.Context, b batch, i int) error { holdfast.Fail(ctx, new(*b[i]), bad); return nil }, 2},
+		"no message": {func(ctx context.Context, _ batch, _ int) error { holdfast.Fail(ctx, nil, bad); return nil }, 11},
+		"a foreign message": {func(ctx context.Context, _ batch, _ int) error {
+			holdfast.Fail(ctx, &holdfast.Message{ID: "other"}, holdfast.Discard(bad))
+			return nil
 		}, 11},
+		"a mark and an error": {func(ctx context.Context, b batch, i int) error {
+			holdfast.Fail(ctx, b[i], holdfast.Discard(bad))
+			return bad
+		}, 11},
+		"a mark and a panic": {func(ctx context.Context, b batch, i int) error {
+			holdfast.Fail(ctx, b[i], holdfast.Discard(bad))
+			panic(bad)
+		}, 11},
+		"a mark after the timeout": {func(ctx context.Context, b batch, i int) error {
+			<-time.After(10 * time.Minute)
+			holdfast.Fail(ctx, b[i], holdfast.Discard(bad))
+			return nil
+		}, 21},
+		"concurrent marks": {func(ctx context.Context, b batch, i int) error {
+			var marking sync.WaitGroup
+			for range 8 {
+				marking.Go(func() { holdfast.Fail(ctx, b[i], bad) })
+			}
+			marking.Wait()
+			return nil
+		}, 2},
+		"an error":  {func(context.Context, batch, int) error { return bad }, 11},
+		"park":      {func(context.Context, batch, int) error { return holdfast.Park(bad) }, 11},
+		"a panic":   {func(context.Context, batch, int) error { panic(bad) }, 11},
+		"goexit":    {func(context.Context, batch, int) error { runtime.Goexit(); return nil }, 11},
+		"a timeout": {func(ctx context.Context, _ batch, _ int) error { <-ctx.Done(); return ctx.Err() }, 21},
+		"hanging":   {func(context.Context, batch, int) error { <-time.After(10 * time.Minute); return nil }, 21},
+		"a sorted batch": {func(ctx context.Context, b batch, i int) error {
+			m := b[i]
+			slices.Reverse(b)
+			holdfast.Fail(ctx, m, bad)
+			return nil
+		}, 2},
 		"a false outage": {func(context.Context, batch, int) error {
 			return holdfast.Await(bad, func(context.Context) error { return nil })
 		}, 13},
@@ -60,6 +92,39 @@ func TestBatch_parks_only_the_bad_message(t *testing.T) {
 				tr.advance(time.Hour)
 				if b, p := tr.consumer.Books(), tr.parked(); b.Done != 19 || b.Received != 20 || len(p) != 1 || p[0].Message.ID != "row7" || calls.Load() > c.maxCalls {
 					tr.Errorf("%+v after %d calls", b, calls.Load())
+				}
+			})
+		})
+	}
+}
+
+// The handler's transaction commits if it returns nil, as with pgx.BeginFunc.
+func TestBatch_acknowledges_only_what_its_transaction_has_committed(t *testing.T) {
+	t.Parallel()
+	for name, afterMark := range map[string]error{"commit": nil, "rollback": errors.New("the commit has failed")} {
+		t.Run(name, func(t *testing.T) {
+			var rows atomic.Int32
+			var cfg holdfast.ConsumerConfig
+			cfg.Batch.Handler = func(ctx context.Context, batch []*holdfast.Message) error {
+				var inserted int32
+				for _, m := range batch {
+					if m.ID == "row7" {
+						holdfast.Fail(ctx, m, holdfast.Malformed(errors.New("no amount")))
+					} else {
+						inserted++
+					}
+				}
+				if hasRow7(batch) && afterMark != nil {
+					return afterMark
+				}
+				rows.Add(inserted)
+				return nil
+			}
+			withConsumerAfter(t, cfg, publishTwenty, func(tr *fixture) {
+				tr.advance(time.Hour)
+				b, p := tr.consumer.Books(), tr.parked()
+				if rows.Load() != 19 || b.Done != 19 || b.Delayed != 0 || len(p) != 1 || p[0].Capture.Reason != holdfast.ReasonMalformed {
+					tr.Errorf("%d rows: %+v", rows.Load(), b)
 				}
 			})
 		})
@@ -91,7 +156,7 @@ func TestBatch_has_one_message_of_each_key(t *testing.T) {
 		}
 		slices.Sort(ids)
 		log.add(strings.Join(ids, "+"))
-		return holdfast.BatchErrors(nil)
+		return nil
 	}
 	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("a1", "a2", "b1", "a3", "b2")

@@ -96,7 +96,7 @@ type Config struct {
 	Assignor string
 
 	// Partitioner picks the partition for a key, and should be that of the topic's other producers. Empty means
-	// [PartitionerMurmur2].
+	// [PartitionerMurmur2], but a record with a key is then refused if the topic's recent keys clearly fit another.
 	Partitioner string
 
 	// Unordered lets records with the same key run at the same time.

@@ -119,7 +119,11 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	if err != nil {
 		return nil, err
 	}
-	return to.addressAt(r, home), nil
+	out := to.addressAt(r, home)
+	if err := c.broker.checkPlacement(ctx, to, out); err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 // withKeyAndHome gives r the target's key, if that is a new one, and returns r with its home. With a new key, the

@@ -22,14 +22,24 @@ func (b *Broker) Login(ctx context.Context) error {
 }
 
 // OpenOutlet implements [broker.Outlets]. It returns an asynchronous publisher for one topic, which must be named and
-// exist. notify gets a [broker.NoticeWarning] if the topic's other producers seem to use another partitioner.
-func (b *Broker) OpenOutlet(ctx context.Context, topic string, notify func(broker.Notice)) (broker.Outlet, error) {
+// exist.
+//
+// If the topic's keys need another partitioner, the first record with a key ends the outlet, unsent. From then on the
+// topic has no outlet, which is [broker.ErrUnsupported]. So a relay waits without counting that against its rows, and a
+// producer turns to [Broker.Publish], which refuses only the records that have a key.
+func (b *Broker) OpenOutlet(ctx context.Context, topic string, _ func(broker.Notice)) (broker.Outlet, error) {
 	to, err := b.cluster.findDestination(ctx, topic)
 	if err = cmp.Or(ctx.Err(), err); err != nil { // an ended ctx wins, even over a success
 		return nil, err
 	}
-	b.checkPartitioner(ctx, to, notify)
-	o := &outlet{producer: b.producer, to: to, pending: map[uint64]func(error){}, done: make(chan struct{})}
+	keyRefusal := b.checkPartitioner(ctx, to)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if _, hasHadKeys := b.producer.refusedKeys.Load(topic); hasHadKeys && keyRefusal != nil {
+		return nil, noOutletError{keyRefusal}
+	}
+	o := &outlet{producer: b.producer, to: to, keyRefusal: keyRefusal, pending: map[uint64]func(error){}, done: make(chan struct{})}
 	o.refusing, o.refuse = context.WithCancelCause(context.Background())
 	go func() { // ends the outlet, once it refuses records or the Broker is closed
 		select {
@@ -43,13 +53,19 @@ func (b *Broker) OpenOutlet(ctx context.Context, topic string, notify func(broke
 	return o, nil
 }
 
+// noOutletError adds the class [broker.ErrUnsupported] to an error, and keeps its text.
+type noOutletError struct{ error }
+
+func (e noOutletError) Unwrap() []error { return []error{e.error, broker.ErrUnsupported} }
+
 // outlet implements [broker.Outlet]. It ends in two steps: first it refuses new records, and once each earlier one has
 // its outcome, it closes done.
 type outlet struct {
-	producer *producer
-	to       destination
-	inFlight sync.WaitGroup // the records whose callback has not returned yet
-	done     chan struct{}
+	producer   *producer
+	to         destination
+	keyRefusal error          // why records with a key cannot be sent, or nil
+	inFlight   sync.WaitGroup // the records whose callback has not returned yet
+	done       chan struct{}
 
 	mu       sync.Mutex
 	refusing context.Context // ends when the outlet takes no more records; its cause says why
@@ -66,6 +82,11 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 		done(err)
 		return
 	}
+	out := o.to.address(r) // as a record of the client, for this topic
+	if o.keyRefusal != nil && out.Key != nil {
+		o.producer.refusedKeys.Store(o.to.name, true)
+		o.end(o.keyRefusal)
+	}
 	o.mu.Lock()
 	if o.refusing.Err() != nil {
 		o.mu.Unlock()
@@ -77,7 +98,6 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 	o.pending[id] = done
 	o.inFlight.Add(1)
 	o.mu.Unlock()
-	out := o.to.address(r) // as a record of the client, for this topic
 	o.producer.send(out, func(err error) { o.finish(id, o.endAfter(err)) })
 }
 

@@ -2,16 +2,16 @@ package kafka
 
 // Kafka's clients hash keys to partitions in different ways. If the driver does it differently from a topic's other
 // producers, the records of one key lose their order. This file has the partitioners, and a check that samples a
-// topic's recent keys to warn of a mismatch.
+// topic's recent keys before the driver writes its first one.
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
 	"hash/fnv"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,13 +25,13 @@ const (
 	samplePartitions = 8
 	sampleRecords    = 100
 
-	// sampleInterval is the least time between two samples of a topic.
-	sampleInterval = time.Hour
+	// sampleInterval is how long a refusal stands, and how long a topic that could not be read is left alone.
+	sampleInterval = time.Minute
 
-	// sampleListTimeout bounds how long the check can keep its caller waiting.
-	sampleListTimeout = 2 * time.Second
+	// sampleTimeout bounds how long the check can keep a publish waiting.
+	sampleTimeout = 3 * time.Second
 
-	// minMisplacedKeys is the fewest that cause a warning. Somebody may have put a few records into a partition by hand.
+	// minMisplacedKeys is the fewest that cause a refusal. Somebody may have put a few records into a partition by hand.
 	minMisplacedKeys = 5
 )
 
@@ -71,34 +71,59 @@ func keyPartitioner(name string) kgo.TopicPartitioner {
 	return kgo.StickyKeyPartitioner(hasher).ForTopic("") // the topic's name plays no part
 }
 
-// checkPartitioner warns if a topic's keys are not where the configured partitioner would put them. It samples a topic
-// at most once in sampleInterval. It notes where the topic ends before it returns, so that the caller's own records do
-// not fill the sample, and then reads in the background.
-func (b *Broker) checkPartitioner(ctx context.Context, to destination, notify func(broker.Notice)) {
+// partitionerCheck is what the samples of one topic have shown.
+type partitionerCheck struct {
+	mu        sync.Mutex // held during a sample, so that no keyed record is written before its result
+	sampledAt time.Time
+	refusal   error
+	passed    bool // final, so that a producer which has written keys is not stopped later
+}
+
+// checkPartitioner returns a [broker.ErrConfig] if the user has chosen no partitioner, and the topic's keys clearly fit
+// another than the default. It does not switch to that one, which would move the keys that Holdfast has written. A topic
+// that cannot be read passes.
+func (b *Broker) checkPartitioner(ctx context.Context, to destination) error {
 	hashesKeys := to.kind == appTopic && len(to.partitions) >= 2 // in its own topics, the driver chooses the partition
-	if notify == nil || !hashesKeys || !to.allows(kmsg.ACLOperationRead) {
-		return
+	if b.conf.Partitioner != "" || !hashesKeys || !to.allows(kmsg.ACLOperationRead) {
+		return nil
 	}
-	last, _ := b.producer.sampled.Load(to.name) // nil, and so the zero time, if it was never sampled
-	if at, _ := last.(time.Time); time.Since(at) < sampleInterval {
-		return
+	known, ok := b.producer.partitionerChecks.Load(to.name)
+	if !ok {
+		known, _ = b.producer.partitionerChecks.LoadOrStore(to.name, new(partitionerCheck))
 	}
-	ctx, cancel := context.WithTimeout(ctx, sampleListTimeout)
+	check := known.(*partitionerCheck)
+	check.mu.Lock()
+	defer check.mu.Unlock()
+	if check.passed || time.Since(check.sampledAt) < sampleInterval {
+		return check.refusal
+	}
+
+	limited, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
-	logs, err := b.logs.list(ctx, to.name)
-	if err != nil {
-		return // the next call tries again
+	logs, err := b.logs.list(limited, to.name)
+	var sample []*kgo.Record
+	if err == nil {
+		sample, err = b.logs.sampleKeys(limited, logs)
 	}
-	b.producer.sampled.Store(to.name, time.Now())
-	go func() {
-		sample, err := b.logs.sampleKeys(b.ctx, logs)
-		if err != nil {
-			b.producer.sampled.Delete(to.name) // the next call tries again; what was read so far is still checked
-		}
-		if text := partitionerWarning(b.conf.Partitioner, sample, len(logs)); text != "" {
-			notify(broker.Notice{Kind: broker.NoticeWarning, Text: "topic " + to.name + ": " + text})
-		}
-	}()
+	if ctx.Err() != nil { // the caller has given up, which says nothing about the topic
+		return classify("read topic "+to.name, ctx.Err())
+	}
+	check.sampledAt = time.Now()
+	if other := otherPartitioner(sample, len(logs)); other != "" { // a part of a sample can be enough
+		check.refusal = fmt.Errorf("%w: kafka: the keys of topic %s are placed by another partitioner, so a key's records would lose their order: "+
+			"set partitioner=%s in the URL, or partitioner=%s to publish as Java's client does", broker.ErrConfig, to.name, other, PartitionerMurmur2)
+	} else if err == nil {
+		check.refusal, check.passed = nil, true
+	}
+	return check.refusal
+}
+
+// checkPlacement is checkPartitioner for one record. It passes if the partitioner has no say in where r goes.
+func (b *Broker) checkPlacement(ctx context.Context, to destination, r *kgo.Record) error {
+	if r.Key == nil || r.Partition != partitionByKey {
+		return nil
+	}
+	return b.checkPartitioner(ctx, to)
 }
 
 // sampleKeys returns the distinct recent keys of some partitions, as records that have only a key and a partition. Each
@@ -122,22 +147,19 @@ func (l logReader) sampleKeys(ctx context.Context, logs []*partitionLog) (sample
 	return sample, nil
 }
 
-// partitionerWarning returns "" if the configured partitioner fits the sample. It recommends another one if that
-// explains nine in ten of the misplaced keys.
-func partitionerWarning(configured string, sample []*kgo.Record, partitions int) string {
-	configured = cmp.Or(configured, PartitionerMurmur2)
-	misplaced := misplacedBy(configured, sample, partitions)
-	if len(misplaced) < minMisplacedKeys {
+// otherPartitioner returns the partitioner that misplaces at most a tenth as many keys of the sample as the default
+// does, or "". So it returns "" for a topic whose producers are mixed, or which has got more partitions.
+func otherPartitioner(sample []*kgo.Record, partitions int) string {
+	misplaced := len(misplacedBy(PartitionerMurmur2, sample, partitions))
+	if misplaced < minMisplacedKeys {
 		return ""
 	}
-	advice := "Its producers have a partitioner of their own, or it has got more partitions since"
 	for _, other := range partitionerNames {
-		if len(misplacedBy(other, misplaced, partitions)) <= len(misplaced)/10 {
-			advice = "Set partitioner=" + other + " in the URL, to match its other producers"
+		if len(misplacedBy(other, sample, partitions)) <= misplaced/10 {
+			return other
 		}
 	}
-	return fmt.Sprintf("%d of %d recent keys are in another partition than partitioner=%s picks, so the records of a key can lose their order. %s",
-		len(misplaced), len(sample), configured, advice)
+	return ""
 }
 
 // misplacedBy returns the records of sample that are in another partition than the named partitioner would pick.

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,19 +21,26 @@ func TestPartitioner_agrees_with_Sarama(t *testing.T) {
 	}
 }
 
-func TestPartitionerWarning(t *testing.T) {
-	sample := append(saramaSample(), &kgo.Record{Key: []byte("0-order"), Partition: 0}) // put there by hand
-	for _, c := range []struct {
-		ours       string
+func TestOtherPartitioner_is_named_only_if_it_clearly_fits(t *testing.T) {
+	var java []*kgo.Record
+	for i := range 24 {
+		r := &kgo.Record{Key: fmt.Append(nil, i, "-refund")}
+		r.Partition = int32(keyPartitioner(PartitionerMurmur2).Partition(r, 7))
+		java = append(java, r)
+	}
+	for name, c := range map[string]struct {
+		sample     []*kgo.Record
 		partitions int
 		want       string
 	}{
-		{PartitionerSarama, 7, ""},
-		{PartitionerMurmur2, 7, "Set partitioner=sarama"},
-		{PartitionerSarama, 12, "more partitions"},
+		"Sarama, and one by hand": {append(saramaSample(), &kgo.Record{Key: []byte("0-order"), Partition: 0}), 7, PartitionerSarama},
+		"the default":             {java, 7, ""},
+		"mixed":                   {append(saramaSample(), java...), 7, ""},
+		"more partitions since":   {saramaSample(), 12, ""},
+		"too few keys":            {saramaSample()[:4], 7, ""},
 	} {
-		if got := partitionerWarning(c.ours, sample, c.partitions); !strings.Contains(got, c.want) || c.want == "" && got != "" {
-			t.Errorf("%s with %d partitions: %q", c.ours, c.partitions, got)
+		if got := otherPartitioner(c.sample, c.partitions); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

@@ -60,6 +60,9 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 			return nil, err
 		}
 		out := to.addressAt(r, parsePartition(r.home))
+		if err := b.checkPlacement(ctx, to, out); err != nil {
+			return nil, err
+		}
 		outcome := make(chan error, 1)
 		batch.add(out, maxCollected, func(err error) { outcome <- err })
 		return func() error {
@@ -178,7 +181,7 @@ func (c *cluster) findDestination(ctx context.Context, topic string) (destinatio
 	// If the topic is hidden from this user, checkGranted fails too, and its error also says what to grant.
 	err = cmp.Or(info.checkGranted(kmsg.ACLOperationWrite), err)
 	if err == nil {
-		c.learnBatchLimit(ctx, info)
+		err = c.learnBatchLimit(ctx, info)
 	}
 	return destination{topicInfo: info, kind: c.names.kindOf(topic)}, err
 }

@@ -3,16 +3,21 @@ package kafka
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
+	"net"
 	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/kafka"
 )
 
 // Each case puts one large message among small ones of the same key. A plain client then reads what Kafka has stored.
@@ -101,6 +106,48 @@ func TestPublishBatch_fits_its_batches_to_a_topic_with_a_low_limit(t *testing.T)
 		}
 		if got := s.storedIDs(s.topic); !slices.Equal(got, numbered("", messages)) {
 			s.Errorf("Kafka has stored %v", got)
+		}
+	}, "max.message.bytes=100000")
+}
+
+// settingsCutter breaks its connection at each request for a topic's settings, while isCutting is set.
+type settingsCutter struct {
+	net.Conn
+	isCutting *atomic.Bool
+}
+
+func (c settingsCutter) Write(request []byte) (int, error) {
+	if c.isCutting.Load() && len(request) > 6 && kmsg.Key(binary.BigEndian.Uint16(request[4:])) == kmsg.DescribeConfigs {
+		_ = c.Close()
+	}
+	return c.Conn.Write(request)
+}
+
+func TestPublishBatch_learns_a_low_limit_after_a_failed_lookup(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		const messages = 3000
+		var m meter
+		var isCutting atomic.Bool
+		b := s.cluster.open(s, m.install, func(c *kafka.Config) {
+			dial := c.Dial
+			c.CallTimeout = 3 * time.Second
+			c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := dial(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				return settingsCutter{conn, &isCutting}, nil
+			}
+		})
+		isCutting.Store(true)
+		s.wantError(b.Publish(s.Context(), broker.Target{Exchange: s.topic}, &broker.Message{ID: "early"}), broker.ErrUnreachable)
+		isCutting.Store(false)
+
+		results := s.newProducer(b, holdfast.ProducerConfig{Exchange: s.topic}).PublishBatch(s.Context(), "", messagesOfOneKey(messages, 200))
+
+		must(s, errors.Join(results...))
+		if requests := m.produces.Load(); requests > messages/10 {
+			s.Errorf("%d messages took %d requests", messages, requests)
 		}
 	}, "max.message.bytes=100000")
 }

@@ -1,14 +1,11 @@
 package kafkaops
 
 import (
-	"bufio"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,33 +52,6 @@ func TestRelay_partitions_by_the_ordering_key(t *testing.T) {
 			}
 			next[string(r.Key)]++
 		}
-	})
-}
-
-func TestRelay_warns_if_other_producers_partition_differently(t *testing.T) {
-	onEachKafka(t, func(s *site) {
-		for i := range 30 {
-			key := fmt.Append(nil, "customer-", i)
-			s.produce(&kgo.Record{Topic: s.topic, Key: key, Partition: int32(crc32.ChecksumIEEE(key) % 3)})
-		}
-		db, tables := s.database()
-		tx, err := db.Begin()
-		s.must(err)
-		s.must(outbox.Add(s.Context(), tables.Tx(tx), outbox.Message{Destination: s.topic, Key: "k", Payload: []byte("row")}))
-		s.must(tx.Commit())
-		ctx, cancel := context.WithTimeout(s.Context(), patience)
-		defer cancel()
-		cmd := s.command(ctx, s.words("relay --store sqlite:shop.db")...)
-		log, err := cmd.StderrPipe()
-		s.must(err)
-		s.must(cmd.Start())
-		s.Cleanup(func() { _ = cmd.Wait() }) // it is killed
-		for lines := bufio.NewScanner(log); !strings.Contains(lines.Text(), "Set partitioner=crc32"); {
-			if !lines.Scan() {
-				s.Fatal("the relay did not warn")
-			}
-		}
-		s.records(s.topic, 31)
 	})
 }
 

@@ -31,7 +31,7 @@ func rabbitScenarios(o options) []scenario {
 	return append(telemetryScenarios(o.successMessages),
 		successScenario(o.successMessages),
 		copyScenario("park", o.copyMessages, park, source+".parked", parkedTarget()),
-		copyScenario("retry", o.copyMessages, fail, fmt.Sprintf("holdfast.retry.%d.%s", longDelay.Milliseconds(), source), delayTarget()),
+		copyScenario("retry", o.copyMessages, fail, fmt.Sprintf("holdfast.retry.%d-keyed.%s", longDelay.Milliseconds(), source), delayTarget()),
 	)
 }
 

@@ -13,15 +13,17 @@ import (
 var update = flag.Bool("update", false, "write the tables of the pages anew")
 
 // example is the source that the pages describe.
-var example = Source{Queue: "Q", Rungs: []time.Duration{time.Second}, QuorumRungs: true, Hold: true}
+var example = Source{Queue: "Q", Rungs: []time.Duration{time.Second}, QuorumRungs: true, Hold: true, KeepKey: true}
 
 // TestPages compares the pages with what is declared. To write their tables anew:
 // go test ./topology -run Pages -update.
 func TestPages(t *testing.T) {
 	t.Parallel()
+	plain := example
+	plain.KeepKey = false
 	for path, table := range map[string]string{
 		"../docs/brokers/rabbitmq.md":    tableOf(Namespace("ns").DeclaresFor(example)),
-		"../docs/brokers/permissions.md": grantsOf(Namespace("ns").Needs(example)),
+		"../docs/brokers/permissions.md": grantsOf(slices.Concat(Namespace("ns").Needs(example), Namespace("ns").Needs(plain))),
 	} {
 		page, err := os.ReadFile(path)
 		if err != nil {
@@ -29,7 +31,7 @@ func TestPages(t *testing.T) {
 		}
 		begin := strings.Index(string(page), " -run Pages -update -->\n") + len(" -run Pages -update -->\n")
 		end := begin + strings.Index(string(page[begin:]), "<!-- end -->")
-		want := string(page[:begin]) + strings.ReplaceAll(table, ".1000.", ".<ms>.") + string(page[end:])
+		want := string(page[:begin]) + strings.ReplaceAll(table, ".1000", ".<ms>") + string(page[end:])
 		if *update {
 			err = os.WriteFile(path, []byte(want), 0o644)
 		} else if want != string(page) {
@@ -67,12 +69,13 @@ func argumentsOf(args map[string]any) string {
 }
 
 func sourcesOf(t Topology, queue string) string {
+	var all []string
 	for _, b := range t.Bindings {
 		if b.Destination == queue {
-			return fmt.Sprintf("`%s` by `%s`", b.Source, b.Key)
+			all = append(all, fmt.Sprintf("`%s` by `%s`", b.Source, b.Key))
 		}
 	}
-	return ""
+	return strings.Join(all, ", ")
 }
 
 func grantsOf(all []Grant) string {

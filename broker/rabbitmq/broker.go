@@ -40,15 +40,16 @@ type Broker struct {
 	// These do not need mu.
 	queueInfos     queueInfoCache // the types and arguments of queues
 	declareSlots   semaphore      // limits how many layouts are declared at once
-	serialDeclares atomic.Bool    // declarations must use one channel for now; see [Broker.declareLayout]
+	serialDeclares atomic.Bool    // declarations must use one channel for now; see [Broker.withDeclareChannels]
 	clock          *brokerClock   // the broker's time, by which holds end
 
 	// What a caller can tell scans about dead letters, beyond what AMQP shows. Both are nil unless it has.
 	routes  atomic.Pointer[DeadLetterRoutes]
 	lookups atomic.Pointer[Lookups]
 
-	amqp10Queues sync.Map       // the queues that a scan has read over AMQP 1.0, so that later scans expect such messages
-	connUsers    sync.WaitGroup // calls and goroutines that use the connections; Close waits for them
+	keepsKeyByQueue sync.Map       // the bool that [Broker.keepsKey] has returned for each source with a declared layout
+	amqp10Queues    sync.Map       // the queues that a scan has read over AMQP 1.0, so that later scans expect such messages
+	connUsers       sync.WaitGroup // calls and goroutines that use the connections; Close waits for them
 }
 
 var (
@@ -151,6 +152,9 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 	if declareErr != nil && !mayOpenReadOnly(sub, declareErr) {
 		return nil, declareErr
 	}
+	if !topology.ServerNamed(sub.Queue) {
+		b.keepsKeyByQueue.Store(sub.Queue, l.keepKey)
+	}
 	// RabbitMQ 4 closes the connection at an AMQP 1.0 message that it cannot convert. If that may have happened with
 	// this queue, first replace such messages by readable copies.
 	if err := b.repairIfNeeded(ctx, l, sub.Notify); err != nil {
@@ -185,7 +189,7 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 }
 
 // connectAndInspect opens both connections, and returns the consuming one with the subscription's layout. It finds out
-// the source's type and arguments while the second connection is being made.
+// the source's type, arguments and return path while the second connection is being made.
 func (b *Broker) connectAndInspect(ctx context.Context, conns connPair, sub broker.Subscription) (*conn, layout, error) {
 	c, err := conns.consume.get(ctx)
 	if err != nil {
@@ -197,33 +201,50 @@ func (b *Broker) connectAndInspect(ctx context.Context, conns connPair, sub brok
 		connected <- err
 	}()
 	l := b.layout(c, sub)
+	var keepKey bool
+	chosen := make(chan error, 1)
+	go func(l layout) {
+		var err error
+		keepKey, err = b.keepsKey(ctx, c, l)
+		chosen <- err
+	}(l)
 	l.source, err = inspectSource(ctx, c, sub.Queue, &b.queueInfos)
+	err = cmp.Or(err, <-chosen)
+	l.keepKey = keepKey
 	return c, l, cmp.Or(<-connected, err) // a failed connect goes first: it may have dropped c, and so caused err
 }
 
-// declareLayout declares the queues, exchanges and bindings of l. Several channels save round trips, if the connection
-// has enough to spare. Only one call at a time uses several: it sets b.serialDeclares while it runs, and concurrent
-// calls use one each. If that call fails, the flag stays set for good, because the cause may be a limit on the user's
-// channels.
+// declareLayout declares the queues, exchanges and bindings of l.
 func (b *Broker) declareLayout(ctx context.Context, c *conn, l layout) (found declareResult, err error) {
-	err = b.declareSlots.run(ctx, func() (err error) {
-		channels := 1
-		if c.Config.ChannelMax >= minChannelMax && !b.serialDeclares.Swap(true) {
-			channels = declareChannels
-			defer func() { b.serialDeclares.Store(err != nil) }()
-		}
+	err = b.withDeclareChannels(ctx, c, func(channels int) (err error) {
 		found, err = declare(ctx, c, l, channels)
 		return err
 	})
 	return found, err
 }
 
+// withDeclareChannels calls do with the number of channels that it may use. Several channels save round trips, if the
+// connection has enough to spare. Only one call at a time uses several: it sets b.serialDeclares while it runs, and
+// concurrent calls use one each. If that call fails, the flag stays set for good, because the cause may be a limit on
+// the user's channels.
+func (b *Broker) withDeclareChannels(ctx context.Context, c *conn, do func(channels int) error) error {
+	return b.declareSlots.run(ctx, func() (err error) {
+		channels := 1
+		if c.Config.ChannelMax >= minChannelMax && !b.serialDeclares.Swap(true) {
+			channels = declareChannels
+			defer func() { b.serialDeclares.Store(err != nil) }()
+		}
+		return do(channels)
+	})
+}
+
 // layout describes what a subscription needs on the broker. Rungs means two things here: the subscription's are its
 // retry delays, and the configuration's is the type of their queues.
 func (b *Broker) layout(c *conn, sub broker.Subscription) layout {
 	n := namesOf(b.conf.Namespace)
+	keepKey, keyIsSet := b.keySetting()
 	return layout{
-		names: n, queue: sub.Queue, delays: sub.Rungs, delayQueueType: b.conf.Rungs, keepKey: b.endpoint.url.KeepRoutingKey,
+		names: n, queue: sub.Queue, delays: sub.Rungs, delayQueueType: b.conf.Rungs, keepKey: keepKey, keyIsSet: keyIsSet,
 		sharedParked: b.conf.SharedParked, parked: n.Parked(sub.Queue, b.conf.SharedParked), server: c.server,
 	}
 }
@@ -243,13 +264,6 @@ func (b *Broker) HoldPlace(queue string) string { return topology.Hold(queue) }
 // SweepsHolds reports that a running consumer reads through its hold queue at intervals, and has some of the messages
 // unacknowledged meanwhile. So an operator's scan of that queue may miss some.
 func (b *Broker) SweepsHolds() bool { return true }
-
-// RetryPlace returns where the retries of queue wait for that delay. It does not ask the broker.
-func (b *Broker) RetryPlace(queue string, delay time.Duration) string {
-	// With the URL's keep_routing_key, retries take another path back, which has its own delay queues.
-	l := layout{names: namesOf(b.conf.Namespace), queue: queue, keepKey: b.endpoint.url.KeepRoutingKey}
-	return l.returnPath().delayQueue(delay)
-}
 
 // Close implements [broker.Broker]. If the broker does not answer within the close timeout, [broker.Parting], Close
 // drops the connections. Publishes that are not confirmed by then are reported as unknown.

@@ -58,7 +58,9 @@ type Config struct {
 	//
 	// The query may carry heartbeat, connection_timeout, channel_max, auth_mechanism, cacertfile, certfile, keyfile,
 	// verify and server_name_indication. Where this Config has a field for the same thing, that takes precedence if it
-	// is set. With keep_routing_key, a delayed message returns to its queue with its original routing key.
+	// is set. keep_routing_key=true or false says whether a delayed message returns to its queue with its original
+	// routing key. Without it, a queue that has delay queues stays as it is. Any other keeps the key, unless its consumer
+	// declares it without Exact.
 	URL string
 
 	// Namespace is the name prefix of everything that the sources share, such as the delay queues. Empty means

@@ -218,9 +218,7 @@ func (s *session) pauseOverdue(tag string) error {
 	}
 	// A queue that was deleted and declared again can look like a timeout. It has lost the binding by which retries
 	// return to it, so restore that.
-	d := &declarer{ctx: s.ctx, conn: s.conn}
-	defer d.close()
-	if err := d.bind(s.names.ReturnBinding(s.sub.Queue)); err != nil {
+	if err := s.returnRoute.bindSource(s.ctx); err != nil {
 		return err
 	}
 	s.sub.OnOverdue()

@@ -54,8 +54,6 @@ type holdReturner struct {
 	// hasPriorities means that a held message had a priority, so the queue may not deliver the oldest first.
 	hasPriorities atomic.Bool
 
-	path *returnPath // cached by pathFor; nil until it has had to ask
-
 	ctx           context.Context // ends the polling
 	cancel        context.CancelFunc
 	cleanupCtx    context.Context // outlives ctx, so that the copies in flight can finish; ends when stop gives up
@@ -180,19 +178,10 @@ func (r *holdReturner) remaining(c *broker.Capture, now time.Time) time.Duration
 }
 
 // publishReturn publishes a copy of a held message to its source, with its failure headers unchanged. A message that
-// exceeds the broker's size limit is parked instead, if it has failure headers. If publishReturn returns an error,
-// nothing was published and done is not called.
-func (r *holdReturner) publishReturn(ctx context.Context, raw *rawMessage, done func(error)) error {
+// exceeds the broker's size limit is parked instead, if it has failure headers.
+func (r *holdReturner) publishReturn(raw *rawMessage, done func(error)) {
 	s := r.session
-	path, err := r.pathFor(ctx, raw.msg.Origin.Key)
-	if errors.Is(err, broker.ErrPermission) {
-		// Report it as a refused copy. Another error would end the session, and stop the consuming of the source too.
-		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: "a held message cannot return with its routing key: " + unprefixedText(err)})
-		return classified(broker.ErrRefused, "%s", unprefixedText(err))
-	}
-	if err != nil {
-		return err
-	}
+	path := s.returnPath
 	if raw.capture == nil {
 		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: noCaptureWarning(r.queue, raw.captureErr)})
 	}
@@ -214,7 +203,6 @@ func (r *holdReturner) publishReturn(ctx context.Context, raw *rawMessage, done 
 		}
 		done(err)
 	}})
-	return nil
 }
 
 // publishRenewal puts a copy at the end of the hold queue. It is due at the same time, and its delivery count is 0.
@@ -224,26 +212,6 @@ func (r *holdReturner) publishRenewal(raw *rawMessage, done func(error)) {
 	m, _, _ := raw.copyWithCapture(filterHeaders(raw.msg.Headers, keptOnCopy), raw.capture, finalHeaderLimit, s.conn.endpoint.user)
 	m.Headers[headerRenewedAt] = r.now().UTC().Format(time.RFC3339Nano)
 	s.copies.publish(&publishRequest{exchange: s.names.Exchange(), key: r.queue, msg: m, done: done})
-}
-
-// pathFor returns the route back to the source for a message with this routing key. The plain route replaces the key by
-// the source's name. A second route keeps the key, but exists only if some consumer is configured for it. pathFor asks
-// the broker about that once.
-func (r *holdReturner) pathFor(ctx context.Context, originalKey string) (returnPath, error) {
-	s := r.session
-	if originalKey == s.sub.Queue { // every path keeps this key
-		return s.returnPath, nil
-	}
-	if r.path == nil {
-		d := &declarer{layout: s.broker.layout(s.conn, s.sub), ctx: ctx, conn: s.conn}
-		defer d.close()
-		path, err := d.findReturnPath()
-		if err != nil {
-			return path, err
-		}
-		r.path = &path
-	}
-	return *r.path, nil
 }
 
 // park moves a held message that has become too large to return to the parked queue, where it waits for a person. If

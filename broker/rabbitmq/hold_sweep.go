@@ -210,8 +210,8 @@ func (w *holdSweep) copyAll(batch []*heldMessage, renews func(*heldMessage) bool
 		}
 		if renews(m) {
 			w.publishRenewal(&m.rawMessage, done)
-		} else if err := w.publishReturn(w.cleanupCtx, &m.rawMessage, done); err != nil {
-			done(err)
+		} else {
+			w.publishReturn(&m.rawMessage, done)
 		}
 	}
 	stopping := w.ctx.Done()
@@ -452,11 +452,12 @@ func (r *holdReturner) scan() (time.Duration, error) {
 		pick: func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			return broker.Action{Verb: r.scanVerb(m)}, nil
 		},
-		publish: func(ctx context.Context, raw *rawMessage, _ broker.Action, done func(error)) error {
+		publish: func(_ context.Context, raw *rawMessage, _ broker.Action, done func(error)) error {
 			if r.remaining(raw.capture, r.now()) <= 0 {
-				return r.publishReturn(ctx, raw, done)
+				r.publishReturn(raw, done)
+			} else {
+				r.publishRenewal(raw, done)
 			}
-			r.publishRenewal(raw, done)
 			return nil
 		},
 		onCopyFailed: func(_ *broker.Sifted, m *broker.Stored, err error) error {

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -15,6 +16,7 @@ func TestVerifyCapture(t *testing.T) {
 	for exchange, trusted := range map[string]bool{
 		"holdfast": true, "holdfast.return": true, "holdfast.unrouted": true, "holdfast.retry.1000": true, "holdfast.replay.orders": true,
 		"": false, "shop": false, "holdfastly": false, "holdfas": false, "my.holdfast.return": false,
+		"holdfast.return-keyed.orders": true, "my.holdfast.return-keyed.orders": false,
 		// An application may have names of its own under the namespace.
 		"holdfast.orders": false, "holdfast.": false, "holdfast.return.orders": false, "holdfast.retry": false, "holdfast.retry.": false,
 		"holdfast.retry.soon": false, "holdfast.retry.1000.orders": false, "holdfast.replay": false, "holdfast.replay.bills": false,
@@ -33,7 +35,7 @@ func TestVerifyCapture(t *testing.T) {
 			c.Lap != lap || l.msg.Lap != lap || c.Crashes != crashes {
 			t.Errorf("from %q: %+v, %+v", exchange, c, l.msg)
 		}
-		if other := exchange == "my.holdfast.return"; (l.captureErr != nil) != other {
+		if other := strings.HasPrefix(exchange, "my.holdfast.return"); (l.captureErr != nil) != other {
 			t.Errorf("from %q: %v", exchange, l.captureErr)
 		}
 		if c.ID != "id" || c.Error != "no" || c.Failures != 3 {

@@ -248,11 +248,7 @@ func (r *copyRouter) declareRoute(ctx context.Context, route routeKey) (exchange
 	if route.fresh {
 		return l.Replay(route.queue), d.declareReplayExchange()
 	}
-	path, err := d.findReturnPath()
-	if err != nil {
-		return "", err
-	}
-	return path.exchange(), d.declareTopology(path.topology())
+	return d.declareReturnExchange()
 }
 
 // declareReplayExchange declares the exchange that leads to this queue alone. A delivery shows the

@@ -69,7 +69,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 //
 // A copy to a queue goes through an exchange, <namespace>.replay.<queue>, that leads only to that
 // queue and lives as long as it does. That way the copy can show the routing key that its consumer
-// expects. A copy that keeps Holdfast's failure headers returns as a retry does, through <namespace>.return.
+// expects. A copy that keeps Holdfast's failure headers returns as a retry does.
 // The expiration that a message has is removed and recorded, as on every copy.
 //
 // Messages that pick keeps stay unacknowledged until the end, since they would come round again.

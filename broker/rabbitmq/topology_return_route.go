@@ -80,6 +80,19 @@ func (r *returnRoute) repair(ctx context.Context) error {
 	if before == int64(unrouted) || unrouted == 0 {
 		return nil
 	}
+	if err := r.bindSource(ctx); err != nil {
+		return err
+	}
+	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf(
+		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q, "+
+			"or the broker has restarted; queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
+		s.names.Unrouted(), unrouted, s.returnPath.exchange(), s.sub.Queue)})
+	return nil
+}
+
+// bindSource binds the source to each exchange through which its copies return.
+func (r *returnRoute) bindSource(ctx context.Context) error {
+	s := r.session
 	d := &declarer{ctx: ctx, conn: s.conn}
 	defer d.close()
 	for _, b := range s.returnPath.topology().Bindings {
@@ -90,10 +103,6 @@ func (r *returnRoute) repair(ctx context.Context) error {
 			return err
 		}
 	}
-	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf(
-		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q, "+
-			"or the broker has restarted; queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
-		s.names.Unrouted(), unrouted, s.returnPath.exchange(), s.sub.Queue)})
 	return nil
 }
 

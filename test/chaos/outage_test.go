@@ -239,7 +239,7 @@ func (o *outage) finish(t *testing.T) {
 // queueDepths counts what is parked and what is neither done nor parked.
 func (o *outage) queueDepths(t *testing.T, rmq *rabbitmq.Broker) (kept, moving int) {
 	for i, q := range o.queues {
-		moving += depth(t, rmq, "holdfast.retry.100."+q) + depth(t, rmq, "holdfast.retry.200."+q)
+		moving += depth(t, rmq, "holdfast.retry.100-keyed."+q) + depth(t, rmq, "holdfast.retry.200-keyed."+q)
 		kept += depth(t, rmq, q+".parked")
 		moving += depth(t, rmq, q) + int(o.consumers[i].Books().InFlight)
 	}

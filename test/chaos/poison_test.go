@@ -105,7 +105,7 @@ func readDone(t *testing.T, ledger string, kinds map[string]string) (d doneSumma
 
 // countPending counts what is neither done nor parked.
 func countPending(t *testing.T, rmq *rabbitmq.Broker, queue string) (n int) {
-	for _, place := range []string{queue, queue + ".hold", "holdfast.unrouted", "holdfast.retry.100." + queue, "holdfast.retry.200." + queue, "holdfast.retry.300." + queue} {
+	for _, place := range []string{queue, queue + ".hold", "holdfast.unrouted", "holdfast.retry.100-keyed." + queue, "holdfast.retry.200-keyed." + queue, "holdfast.retry.300-keyed." + queue} {
 		n += depth(t, rmq, place)
 	}
 	return n

@@ -63,13 +63,13 @@ func TestARetryThatCouldNotReturnIsFound(t *testing.T) {
 	defer conn.Close()
 	ch, err := conn.Channel()
 	must(t, err)
-	must(t, ch.QueueUnbind(name+".work", name+".work", name+".return", nil))
+	must(t, ch.QueueUnbind(name+".work", name+".work", name+".return-keyed."+name+".work", nil))
 	testenv.Eventually(t, waitTimeout, "a retry could not return", func() bool {
 		queue, err := ch.QueueDeclarePassive(name+".unrouted", true, false, false, false, nil)
 		must(t, err)
 		return queue.Messages > 0
 	})
-	must(t, ch.QueueBind(name+".work", name+".work", name+".return", false, nil))
+	must(t, ch.QueueBind(name+".work", name+".work", name+".return-keyed."+name+".work", false, nil))
 	command.release()
 
 	lost := r.wantReport(1).Messages.Lost

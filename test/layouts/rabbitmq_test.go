@@ -25,7 +25,7 @@ var rabbitMQLayouts = map[string]layout[*rabbitMQSite]{
 	"held":   {build: func(s *rabbitMQSite) { s.throughHoldfast(broker.FateHold) }},
 	"waiting retries": {build: func(s *rabbitMQSite) {
 		s.throughHoldfast(broker.FateDelay)
-		s.returning = "holdfast.retry.3600000.orders"
+		s.returning = "holdfast.retry.3600000-keyed.orders"
 	}},
 	"dead-letter route": {build: func(s *rabbitMQSite) { s.routeTo("graveyard") }},
 	"after adoption": {build: func(s *rabbitMQSite) {

@@ -19,7 +19,7 @@ const (
 )
 
 var queueNames = map[Place]string{
-	Parked: "orders.parked", Held: "orders.hold", Retrying: "holdfast.retry.3600000.orders", DeadLetters: "orders.dlq", Work: source,
+	Parked: "orders.parked", Held: "orders.hold", Retrying: "holdfast.retry.3600000-keyed.orders", DeadLetters: "orders.dlq", Work: source,
 }
 
 // site is a virtual host for one cell, with a plain client.

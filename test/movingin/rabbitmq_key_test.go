@@ -1,8 +1,6 @@
 package movingin
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -63,26 +61,6 @@ func TestRabbitMQ_a_keyed_copy_survives_its_queue(t *testing.T) {
 	})
 }
 
-func TestRabbitMQ_a_hold_keeps_its_key_without_the_setting(t *testing.T) {
-	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
-		for _, returner := range []string{"resume", "another replica"} {
-			t.Run(returner, func(t *testing.T) {
-				s := newSharedQueueSite(t, server)
-				stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--backoff", "3s")
-				s.sendFailing("hold")
-				stop()
-				s.startOldRelease()
-				if returner == "resume" {
-					s.run(testenv.ExitOK, "resume orders --broker "+s.plainURL)
-				} else {
-					s.cli.Start(strings.Fields("consume --queue orders --backoff 3s --hold 1s --laps 100 --http " + s.endpoint + " --broker " + s.plainURL)...)
-				}
-				s.awaitEachOnce()
-			})
-		}
-	})
-}
-
 func TestRabbitMQ_a_hold_stays_if_it_would_lose_its_key(t *testing.T) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
 		s := newSharedQueueSite(t, server)
@@ -90,29 +68,10 @@ func TestRabbitMQ_a_hold_stays_if_it_would_lose_its_key(t *testing.T) {
 		s.sendFailing("hold")
 		stop()
 		const allButKeyed = `^(orders.*|amq\..*|holdfast|holdfast\.(return|unrouted|re(try|play)\..*))$`
-		limited := server.User(t, s.plainURL, "limited", ".*", allButKeyed, ".*")
-		s.run(testenv.ExitUnreachable, "resume orders --broker "+limited, "holdfast.return-keyed.orders")
+		limited := server.User(t, s.url, "limited", ".*", allButKeyed, ".*")
+		s.run(testenv.ExitUnreachable, "resume orders --broker "+limited, "holdfast.return-keyed.orders", "keep_routing_key=false")
 		s.awaitMessages("orders.hold", 1)
 
-		replica := s.cli.Command(t.Context(), strings.Fields("consume --queue orders --backoff 3s --hold 1s --http "+s.endpoint+" --broker "+limited)...)
-		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-		must(t, err)
-		defer log.Close()
-		replica.Stderr = log
-		must(t, replica.Start())
-		t.Cleanup(func() { _ = replica.Wait() })
-		s.await("the replica warns", func() bool {
-			text, _ := os.ReadFile(log.Name())
-			return strings.Contains(string(text), "cannot return with its routing key")
-		})
-		s.send(1)
-		s.await("the replica goes on", func() bool {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return len(s.finished) == 1
-		})
-		must(t, replica.Process.Signal(os.Interrupt))
-		_ = replica.Wait()
 		s.startOldRelease()
 		s.run(testenv.ExitOK, "resume orders")
 		s.awaitEachOnce()

@@ -4,7 +4,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -17,39 +16,26 @@ type rabbitSite struct {
 	server testenv.RabbitMQ
 	conn   *amqp.Connection
 
-	plainURL string // without parameters
+	url string
 }
 
 // orderKey is the only routing key that the old release knows.
 const orderKey = "order.created"
 
-func newRabbitSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
-	return newRabbitSiteWith(t, server, "")
-}
-
-// newPageSite has the parameters of the page's URL.
-func newPageSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
-	export := regexp.MustCompile(`export HOLDFAST_BROKER='[^?]*(\?.*)'`).FindStringSubmatch(section(t, "RabbitMQ"))
-	if export == nil {
-		t.Fatal("the page has no URL with parameters")
-	}
-	return newRabbitSiteWith(t, server, export[1])
-}
-
 // newSharedQueueSite also has the old release's queue.
 func newSharedQueueSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
-	s := newPageSite(t, server)
+	s := newRabbitSite(t, server)
 	s.declareAsOldRelease()
 	return s
 }
 
-func newRabbitSiteWith(t *testing.T, server testenv.RabbitMQ, query string) *rabbitSite {
+func newRabbitSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
 	address := server.VHost(t)
 	conn, err := amqp.Dial(address)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	s := &rabbitSite{site: newSite(t, "HOLDFAST_BROKER="+address+query, "HOLDFAST_MANAGEMENT="+server.ManagementURL), server: server, conn: conn}
-	s.plainURL = address
+	s := &rabbitSite{site: newSite(t, "HOLDFAST_BROKER="+address, "HOLDFAST_MANAGEMENT="+server.ManagementURL), server: server, conn: conn}
+	s.url = address
 	ch := s.channel()
 	s.publish = func(body string) {
 		must(t, ch.Publish("amq.topic", orderKey, false, false, amqp.Publishing{Body: []byte(body)}))
@@ -123,7 +109,7 @@ func (s *rabbitSite) durableQueues() (names []string) {
 }
 
 func TestRabbitMQ_in_and_back(t *testing.T) {
-	s := newPageSite(t, testenv.Need(t, "rabbitmq4"))
+	s := newRabbitSite(t, testenv.Need(t, "rabbitmq4"))
 	s.follow("RabbitMQ")
 	stopNew := s.cli.Start(s.next()...) // first, as in a new environment
 	s.awaitConsumer()
@@ -149,7 +135,7 @@ func TestRabbitMQ_with_fewer_queues(t *testing.T) {
 	must(t, s.declare("orders", true, nil))
 	s.cli.Start(s.next()...)
 	s.awaitConsumer()
-	s.wantNames(s.durableQueues(), "orders", "orders.hold", "holdfast.retry.30000.orders", "holdfast.parked", "holdfast.unrouted")
+	s.wantNames(s.durableQueues(), "orders", "orders.hold", "holdfast.retry.30000-keyed.orders", "holdfast.parked", "holdfast.unrouted")
 }
 
 func TestRabbitMQ_either_side_may_declare_first(t *testing.T) {

@@ -92,7 +92,7 @@ func TestDelayQueueDeletedUnderTheSession(t *testing.T) {
 		})
 		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("0")})
 		w.wantEvents(holdfast.EventDone, 1)
-		p.deleteQueue("holdfast.retry.50.orders")
+		p.deleteQueue("holdfast.retry.50-keyed.orders")
 		p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("1")})
 		w.wantEvents(holdfast.EventUnsettled, 1)
 		if err := w.of(holdfast.EventUnsettled)[0].Err; !errors.Is(err, broker.ErrUnrouted) {

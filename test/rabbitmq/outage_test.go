@@ -602,7 +602,7 @@ func TestRemovedReturnBinding(t *testing.T) {
 			d := p.receive(s)
 			p.mustSettle(d, broker.Settlement{Fate: broker.FateDelay, Delay: time.Millisecond, Capture: capture(d)})
 		}
-		if err := p.plain.QueueUnbind("orders", "orders", "holdfast.return", nil); err != nil {
+		if err := p.plain.QueueUnbind("orders", "orders", keyedReturn, nil); err != nil {
 			p.Fatal(err)
 		}
 		retry()
@@ -629,7 +629,7 @@ func TestRemovedReturnBinding(t *testing.T) {
 func TestDeletedReturnRoute(t *testing.T) {
 	t.Parallel()
 	for name, remove := range map[string]func(*amqp.Channel) error{
-		"return exchange": func(ch *amqp.Channel) error { return ch.ExchangeDelete("holdfast.return", false, false) },
+		"return exchange": func(ch *amqp.Channel) error { return ch.ExchangeDelete(keyedReturn, false, false) },
 		"strays exchange": func(ch *amqp.Channel) error { return ch.ExchangeDelete("holdfast.unrouted", false, false) },
 		"strays queue": func(ch *amqp.Channel) error {
 			_, err := ch.QueueDelete("holdfast.unrouted", false, false, false)
@@ -642,7 +642,7 @@ func TestDeletedReturnRoute(t *testing.T) {
 				told := &notices{}
 				s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Millisecond}, Notify: told.add})
 				p.consume(s, 1)
-				unbind := func() error { return p.plain.QueueUnbind("orders", "orders", "holdfast.return", nil) }
+				unbind := func() error { return p.plain.QueueUnbind("orders", "orders", keyedReturn, nil) }
 				retry := func() {
 					p.publish(defaultExchange, "orders", amqp.Publishing{Body: []byte("a")})
 					d := p.receive(s)
@@ -677,10 +677,10 @@ func TestSlowReturnRouteCheck(t *testing.T) {
 		m, through := p.metered()
 		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 		s := p.session(b, broker.Subscription{Queue: "orders", Notify: told.add})
-		if err := p.plain.QueueUnbind("orders", "orders", "holdfast.return", nil); err != nil {
+		if err := p.plain.QueueUnbind("orders", "orders", keyedReturn, nil); err != nil {
 			p.Fatal(err)
 		}
-		p.publish("holdfast.return", "orders", amqp.Publishing{Body: []byte("stray")})
+		p.publish(keyedReturn, "orders", amqp.Publishing{Body: []byte("stray")})
 		p.wantDepth("holdfast.unrouted", 1)
 
 		ctx, timeUp := context.WithCancel(p.Context())
@@ -693,7 +693,7 @@ func TestSlowReturnRouteCheck(t *testing.T) {
 			p.Fatal(err)
 		}
 		testenv.Eventually(p, waitTimeout, "the session warns", func() bool { return len(told.of(broker.NoticeWarning)) > 0 })
-		p.publish("holdfast.return", "orders", amqp.Publishing{Body: []byte("back")})
+		p.publish(keyedReturn, "orders", amqp.Publishing{Body: []byte("back")})
 		p.wantDepth("orders", 1)
 		if err := s.Err(); err != nil {
 			p.Error(err)

@@ -64,7 +64,7 @@ func TestTopology(t *testing.T) {
 		}
 		rung := func(ms float64) map[string]any {
 			return map[string]any{
-				"x-queue-type": "quorum", "x-message-ttl": ms, "x-dead-letter-exchange": "holdfast.return", "x-dead-letter-routing-key": "orders",
+				"x-queue-type": "quorum", "x-message-ttl": ms, "x-dead-letter-exchange": keyedReturn,
 				"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
 			}
 		}
@@ -75,7 +75,7 @@ func TestTopology(t *testing.T) {
 		delete(queues, "orders")
 		for name, want := range map[string]map[string]any{
 			"holdfast.unrouted": endless, "orders.hold": endless, "orders.parked": endless,
-			"holdfast.retry.1000.orders": rung(1000), "holdfast.retry.90000.orders": rung(90000),
+			"holdfast.retry.1000-keyed.orders": rung(1000), "holdfast.retry.90000-keyed.orders": rung(90000),
 		} {
 			if got := queues[name]; !got.Durable || !reflect.DeepEqual(got.Arguments, want) {
 				t.Errorf("%s: %+v, want %v", name, got, want)
@@ -87,14 +87,16 @@ func TestTopology(t *testing.T) {
 		}
 		p.wantExchanges(map[string]string{
 			"holdfast": "direct", "holdfast.return": "direct", "holdfast.unrouted": "fanout",
+			keyedReturn: "fanout", "holdfast.retry.1000-keyed.orders": "fanout", "holdfast.retry.90000-keyed.orders": "fanout",
 		})
 		p.wantBindings(map[bindingInfo]bool{
-			{"holdfast", "orders.hold", "orders.hold"}:                                 true,
-			{"holdfast", "orders.parked", "orders.parked"}:                             true,
-			{"holdfast.return", "orders", "orders"}:                                    true,
-			{"holdfast.unrouted", "holdfast.unrouted", "holdfast.unrouted"}:            true,
-			{"holdfast", "holdfast.retry.1000.orders", "holdfast.retry.1000.orders"}:   true,
-			{"holdfast", "holdfast.retry.90000.orders", "holdfast.retry.90000.orders"}: true,
+			{"holdfast", "orders.hold", "orders.hold"}:                                                                      true,
+			{"holdfast", "orders.parked", "orders.parked"}:                                                                  true,
+			{keyedReturn, "orders", "orders"}:                                                                               true,
+			{"holdfast.return", "orders", "orders"}:                                                                         true,
+			{"holdfast.unrouted", "holdfast.unrouted", "holdfast.unrouted"}:                                                 true,
+			{"holdfast.retry.1000-keyed.orders", "holdfast.retry.1000-keyed.orders", "holdfast.retry.1000-keyed.orders"}:    true,
+			{"holdfast.retry.90000-keyed.orders", "holdfast.retry.90000-keyed.orders", "holdfast.retry.90000-keyed.orders"}: true,
 		})
 		if text := s.Capabilities().Broker; !strings.HasPrefix(text, "RabbitMQ "+strings.TrimPrefix(r.Name, "rabbitmq")) {
 			t.Errorf("the broker is %q", text)
@@ -114,7 +116,7 @@ func (p *fixture) wantExchanges(want map[string]string) {
 				p.Errorf("exchange %s is not durable", e.Name)
 			}
 		}
-		if e.Name == "holdfast.return" && e.Arguments["alternate-exchange"] != "holdfast.unrouted" {
+		if strings.HasPrefix(e.Name, "holdfast.return") && e.Arguments["alternate-exchange"] != "holdfast.unrouted" {
 			p.Errorf("its alternate exchange is %v", e.Arguments)
 		}
 	}
@@ -150,8 +152,8 @@ func TestTopologyOptions(t *testing.T) {
 		b := p.open(func(c *rabbitmq.Config) { c.Namespace, c.SharedParked, c.Rungs = "shop", true, rabbitmq.RungClassic })
 		s := p.session(b, broker.Subscription{Queue: "orders", Rungs: []time.Duration{50 * time.Millisecond}})
 		queues := p.queues()
-		want := map[string]any{"x-queue-type": "classic", "x-message-ttl": 50.0, "x-dead-letter-exchange": "shop.return", "x-dead-letter-routing-key": "orders"}
-		if got := queues["shop.retry.50.orders"]; !reflect.DeepEqual(got.Arguments, want) {
+		want := map[string]any{"x-queue-type": "classic", "x-message-ttl": 50.0, "x-dead-letter-exchange": "shop.return-keyed.orders"}
+		if got := queues["shop.retry.50-keyed.orders"]; !reflect.DeepEqual(got.Arguments, want) {
 			t.Errorf("the rung is %+v", got)
 		}
 		if _, own := queues["orders.parked"]; own || queues["shop.parked"].Name == "" {
@@ -234,13 +236,13 @@ func TestOpenSaysWhatToDo(t *testing.T) {
 			u.User = v.User
 		}), sub, broker.ErrPermission, "grant access")
 
-		p.declareWith("holdfast.retry.1000.orders", amqp.Table{
-			"x-queue-type": "quorum", "x-message-ttl": int64(2000), "x-dead-letter-exchange": "holdfast.return", "x-dead-letter-routing-key": "orders",
+		p.declareWith("holdfast.retry.1000-keyed.orders", amqp.Table{
+			"x-queue-type": "quorum", "x-message-ttl": int64(2000), "x-dead-letter-exchange": keyedReturn,
 			"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
 		})
 		refuse("another argument", p.open(), sub, broker.ErrMismatch,
-			`queue "holdfast.retry.1000.orders"`, "x-message-ttl", "1000", "2000", "delete or rename it", "another namespace")
-		if _, err := p.plain.QueueDelete("holdfast.retry.1000.orders", false, false, false); err != nil {
+			`queue "holdfast.retry.1000-keyed.orders"`, "x-message-ttl", "1000", "2000", "delete or rename it", "another namespace")
+		if _, err := p.plain.QueueDelete("holdfast.retry.1000-keyed.orders", false, false, false); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.plain.ExchangeDeclare("shop", "topic", true, false, false, false, nil); err != nil {
@@ -268,10 +270,10 @@ func TestMissingGrantsAreNamed(t *testing.T) {
 			"no hold":                      {`^(holdfast.*|orders\.parked)$`, all, all, []string{"configure", `"orders.hold"`}},
 			"the source may not be bound":  {all, `^(holdfast.*|orders\..*)$`, all, []string{"write", `"orders"`}},
 			"no copies may be published":   {all, `^(holdfast\..*|orders.*)$`, all, []string{"write", `exchange "holdfast"`}},
-			"the rung may not be written":  {all, `^(holdfast|holdfast\.(return|unrouted)|orders.*)$`, all, []string{"write", `"holdfast.retry.1000.orders"`}},
-			"the return may not be read":   {all, all, `^(orders.*|holdfast|holdfast\.(unrouted|retry.*))$`, []string{"read", `"holdfast.return"`}},
+			"the rung may not be written":  {all, `^(holdfast|holdfast\.(return.*|unrouted)|orders.*)$`, all, []string{"write", `"holdfast.retry.1000-keyed.orders"`}},
+			"the return may not be read":   {all, all, `^(orders.*|holdfast|holdfast\.(unrouted|retry.*|return-.*))$`, []string{"read", `"holdfast.return"`}},
 			"the source may not be read":   {all, all, `^(holdfast.*|orders\..+)$`, []string{"read", `"orders"`}},
-			"the strays may not be routed": {all, `^(holdfast|holdfast\.(return|retry.*)|orders.*)$`, all, []string{"write", `"holdfast.unrouted"`}},
+			"the strays may not be routed": {all, `^(holdfast|holdfast\.(return.*|retry.*)|orders.*)$`, all, []string{"write", `"holdfast.unrouted"`}},
 		} {
 			t.Run(name, func(t *testing.T) {
 				user := r.User(t, p.url, "svc", c.configure, c.write, c.read)

@@ -74,9 +74,9 @@ var long = []string{
 	"runtime=http,fault=sick-tenant",
 	"broker=kafka,replicas=2,fault=sick-tenant",
 	"batch=safe-each,inbox=once,errors=classify,replicas=2,fault=shared-rows-across-keys",
-	"queue=keeps-routing-key,batch=safe-each,inbox=once,verdict=retry-after,replicas=2,fault=kill",
-	"queue=keeps-routing-key,order=strict,inbox=once,verdict=park,replicas=2,fault=outage",
-	"queue=keeps-routing-key,runtime=http,inbox=sql,verdict=hold,fault=deploy",
+	"queue=drops-routing-key,batch=safe-each,inbox=once,verdict=retry-after,replicas=2,fault=kill",
+	"queue=drops-routing-key,order=strict,inbox=once,verdict=park,replicas=2,fault=outage",
+	"queue=drops-routing-key,runtime=http,inbox=sql,verdict=hold,fault=deploy",
 	"queue=limited-hold,inbox=once,errors=hold,verdict=hold,replicas=2,fault=outage-then-deploy",
 }
 

@@ -112,7 +112,7 @@ var dimensions = []dimension{
 // onlyByName are further values. Their pairs would take hours, so they run only in scenarios that name them.
 var onlyByName = map[string][]value{
 	"queue": {
-		{"keeps-routing-key", func(p *plan) { p.urlQuery = "?keep_routing_key=true" }},
+		{"drops-routing-key", func(p *plan) { p.urlQuery = "?keep_routing_key=false" }},
 		{"limited-hold", func(p *plan) { p.limitsHold = true }},
 	},
 	"runtime": {
@@ -184,7 +184,7 @@ var holds = []struct {
 // impossible combinations cannot be written, or are a bug of the service that Holdfast cannot see.
 var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
-	{"queue=keeps-routing-key broker!=rabbitmq", "only RabbitMQ has routing keys"},
+	{"queue=drops-routing-key broker!=rabbitmq", "only RabbitMQ has routing keys"},
 	{"queue=limited-hold broker!=rabbitmq", "only RabbitMQ has policies"},
 	{"queue=list broker!=kafka", "only Kafka has lists of topics"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},

@@ -160,7 +160,7 @@ func TestServe_reports_broker_queues(t *testing.T) {
 				`holdfast_queue_messages`+label(queue+".parked", "parked")+` 1`,
 				`holdfast_queue_ready`+label(queue+".parked", "parked")+` 1`,
 				`holdfast_queue_consumers`+label(queue, "source")+` 0`,
-				`holdfast_queue_dead_letter_messages`+label("holdfast.retry.1000."+queue, "rung")+` 0`,
+				`holdfast_queue_dead_letter_messages`+label("holdfast.retry.1000-keyed."+queue, "rung")+` 0`,
 				`holdfast_queue_messages`+label("holdfast.unrouted", "strays")+` 0`,
 				`holdfast_queue_messages`+label(queue+".hold", "hold")+` 0`,
 				`holdfast_node_alarm\{node="[^"]+",resource="memory"\} 0`,

@@ -277,7 +277,7 @@ func (c GatherConfig) loginProbe() sourceProbe {
 	return sourceProbe{source: doctor.SourceService, name: "the login of user " + login.user, auxiliary: !namesQueues, run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		service := &doctor.ServiceFacts{
 			User: login.user, VHost: login.vhost, Queues: c.Service.Queues, Rungs: c.Service.Rungs,
-			Namespace: c.Broker.Namespace, SharedParked: c.Broker.SharedParked,
+			Namespace: c.Broker.Namespace, SharedParked: c.Broker.SharedParked, KeepRoutingKey: login.keepRoutingKey,
 		}
 		var blind []string // what could not be checked
 		if c.Service.Stored != nil {

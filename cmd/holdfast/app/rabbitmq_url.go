@@ -10,13 +10,15 @@ type amqpURL struct {
 	user     string
 	password string
 	vhost    string
+
+	keepRoutingKey *bool // nil if it is not set
 }
 
 // parseAMQP reads a URL as the driver does. It reports false for the URL of
 // any other broker, and for one that the driver will refuse with its reasons.
 func parseAMQP(url string) (amqpURL, bool) {
 	a, _ := amqpurl.Parse(url) // the driver reports a wrong parameter
-	return amqpURL{user: a.User, password: a.Password, vhost: a.VHost}, a.Hosts != nil
+	return amqpURL{user: a.User, password: a.Password, vhost: a.VHost, keepRoutingKey: a.KeepRoutingKey}, a.Hosts != nil
 }
 
 // ManagementURL returns the URL of RabbitMQ's management API: given, with the broker's login if it has none, or else a

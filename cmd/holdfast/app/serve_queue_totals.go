@@ -101,7 +101,7 @@ func (v *brokerView) addDelayQueue(q *management.Queue, delay delayQueue) {
 }
 
 // returnsTo returns the work queue to which the messages of one of Holdfast's delay or hold queues return, or "". It
-// goes by their names, which are NAMESPACE.retry.DELAY.QUEUE and QUEUE.hold.
+// goes by their names, which are NAMESPACE.retry.DELAY.QUEUE, perhaps with -keyed after the delay, and QUEUE.hold.
 func returnsTo(facts *doctor.Facts, q *management.Queue) string {
 	switch facts.RoleOf(q) {
 	case doctor.RoleHold:

@@ -118,7 +118,7 @@ func TestParked_suggests_no_replay_of_the_healthy_records_that_park_has_passed(t
 }
 
 func TestParked_prints_the_commands_for_a_long_retry(t *testing.T) {
-	const long, short = "holdfast.retry.3600000.orders", "holdfast.retry.10000.orders"
+	const long, short = "holdfast.retry.3600000-keyed.orders", "holdfast.retry.10000.orders"
 	f := newFake(t)
 	for i, name := range []string{long, short} {
 		f.DeclareQueue(name)

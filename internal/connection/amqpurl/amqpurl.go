@@ -26,7 +26,9 @@ type URL struct {
 	ChannelMax  uint16
 	TLS         url.Values // the parameters about certificates, as tlsfiles.Config reads them
 
-	KeepRoutingKey bool // a message that Holdfast has delayed returns to its queue with its original routing key
+	// KeepRoutingKey says whether a message that Holdfast has delayed returns to its queue with its original routing key.
+	// If it is nil, the driver decides for each queue.
+	KeepRoutingKey *bool
 
 	Warnings []string // about parameters that have no effect or are unsafe
 }

@@ -130,7 +130,7 @@ func (a *URL) setKeepRoutingKey(value string) error {
 	if err != nil {
 		return errors.New("must be true or false")
 	}
-	a.KeepRoutingKey = keep
+	a.KeepRoutingKey = &keep
 	return nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/ownqueue"
 )
 
 // A running consumer has these goroutines:
@@ -149,7 +150,7 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 	if s.secretSpelling, err = c.matchSecretSpelling(ctx); err != nil {
 		return backoff.AfterFailedOpen(err), err
 	}
-	session, err := c.broker.Open(ctx, sub)
+	session, err := c.broker.Open(ownqueue.With(ctx, c.cfg.Declare != nil && !c.cfg.Declare.Exact), sub)
 	if err != nil {
 		return backoff.AfterFailedOpen(err), err
 	}

@@ -85,10 +85,13 @@ func (f *Facts) manifestAppliesTo(m topology.Manifest, v *vhost) bool {
 //   - a delivery limit of -1, which the driver adds on RabbitMQ 4 so that a quorum queue drops nothing.
 func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	for _, queue := range s.Queues {
-		source := s.source(queue) // the work queue, with the settings that decide which queues it needs
+		source := s.source(queue, v) // the work queue, with the settings that decide which queues it needs
 		for _, delay := range s.Rungs {
-			existing := v.byName[s.namespace().Rung(queue, delay)]
-			if existing != nil && existing.Type == "quorum" {
+			name := s.namespace().Rung(queue, delay)
+			if source.KeepKey {
+				name = s.namespace().KeyedRung(queue, delay)
+			}
+			if existing := v.byName[name]; existing != nil && existing.Type == "quorum" {
 				source.QuorumRungs = true
 			}
 		}

@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -20,17 +21,24 @@ func findMissingConsumerGrants(f *Facts) []Finding {
 		return nil
 	}
 	granted, _ := f.permissionsOf(s.User, s.VHost) // a user without permissions lacks every grant
-	evidence := granted.describeMissing(s.neededGrants())
+	evidence := granted.describeMissing(s.neededGrants(f.vhost(s.VHost)))
 	if len(evidence) == 0 {
 		return nil
 	}
 	missing := int64(len(evidence))
+	remedy := []string{
+		"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:",
+		setPermissionsCommand(s.User, s.VHost, granted), "docs/brokers/permissions.md has the whole list.",
+	}
+	if slices.ContainsFunc(evidence, func(line string) bool { return strings.Contains(line, "-keyed.") }) {
+		remedy = append(remedy, "The names with -keyed let retries keep their routing key. If only Holdfast reads the queue, keep_routing_key=false in the broker's URL does without them.")
+	}
 	return []Finding{{
 		Severity: Error, Subject: fmt.Sprintf("user %q", s.User),
 		Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse the consumer with 403", count(missing, "grant")),
 		Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", granted[configure], granted[write], granted[read])),
 		Notice:   "the service does not start, or cannot delay, hold or park its first failing message",
-		Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissionsCommand(s.User, s.VHost, granted), "docs/brokers/permissions.md has the whole list."},
+		Remedy:   remedy,
 		Limits:   "the doctor relies on --queue, --namespace and --backoff",
 	}}
 }

@@ -101,4 +101,7 @@ type ServiceFacts struct {
 	// queues of the namespace put their failed messages into one parked queue.
 	Namespace    string
 	SharedParked bool
+
+	// KeepRoutingKey is the keep_routing_key of the service's URL, or nil.
+	KeepRoutingKey *bool
 }

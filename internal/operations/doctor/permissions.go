@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -19,18 +22,32 @@ const (
 	read      = "read"
 )
 
-// neededGrants returns the grants that a Holdfast consumer needs on RabbitMQ, for all queues of the service.
-func (s *ServiceFacts) neededGrants() (all []topology.Grant) {
+// neededGrants returns the grants that a Holdfast consumer needs on RabbitMQ, for all queues of the service. v is its
+// virtual host, or nil.
+func (s *ServiceFacts) neededGrants(v *vhost) (all []topology.Grant) {
 	for _, queue := range s.Queues {
-		all = append(all, s.namespace().Needs(s.source(queue))...)
+		all = append(all, s.namespace().Needs(s.source(queue, v))...)
 	}
 	return all
 }
 
 // source describes one queue of the service, with the settings that decide what its consumer declares. It assumes that
 // the consumer uses a hold queue.
-func (s *ServiceFacts) source(queue string) topology.Source {
-	return topology.Source{Queue: queue, Rungs: s.Rungs, Hold: true, SharedParked: s.SharedParked}
+func (s *ServiceFacts) source(queue string, v *vhost) topology.Source {
+	return topology.Source{Queue: queue, Rungs: s.Rungs, Hold: true, SharedParked: s.SharedParked, KeepKey: s.keepsKey(queue, v)}
+}
+
+// keepsKey predicts the driver's choice of whether the retries of queue keep their routing key. For a queue without
+// delay queues, it assumes that the consumer does not declare it with Holdfast's own settings.
+func (s *ServiceFacts) keepsKey(queue string, v *vhost) bool {
+	if s.KeepRoutingKey != nil {
+		return *s.KeepRoutingKey
+	}
+	if v == nil || v.index.Exchange(s.namespace().KeyedReturn(queue)) != nil {
+		return true
+	}
+	hasPlainDelayQueue := func(delay time.Duration) bool { return v.byName[s.namespace().Rung(queue, delay)] != nil }
+	return !slices.ContainsFunc(slices.Concat(s.Rungs, defaults.Backoff()), hasPlainDelayQueue)
 }
 
 func (s *ServiceFacts) namespace() topology.Namespace {

@@ -150,7 +150,7 @@ func (s *search) recordGap(g gap, n int) {
 // readSource searches the hold queue and the delay queues of one source. It only counts the source's own backlog.
 func (s *search) readSource(ctx context.Context, source *Source) {
 	s.readQueues(ctx, source, held, source.Driver.HoldPlace(source.Queue))
-	delays := refused.DelayQueues(source.Driver, source.Queue, source.Listed)
+	delays := refused.DelayQueues(ctx, source.Driver, source.Queue, source.Listed)
 	switch {
 	case len(delays) == 0:
 		s.recordGap(gap{state: retrying, why: notShown, countsQueues: true}, 1)

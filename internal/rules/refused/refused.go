@@ -57,19 +57,39 @@ type Finder struct {
 type delayQueue struct {
 	name  string
 	delay time.Duration
+	twin  string // if the name is a guess, the other name that the queue may have
+}
+
+// twinPlacer is a driver whose delay queues have one of two names, depending on their consumer.
+type twinPlacer interface {
+	RetryPlaces(queue string, delay time.Duration) (plain, keyed string)
+}
+
+// isWrongGuess reports whether err, the answer to a question about q, only means that the queue has its other name. A
+// user needs no grant for the name that is not in use.
+func (q delayQueue) isWrongGuess(ctx context.Context, driver broker.Sifter, err error) bool {
+	if q.twin == "" || !errors.Is(err, broker.ErrPermission) {
+		return false
+	}
+	_, err = driver.Depth(ctx, q.twin)
+	return err == nil
 }
 
 // Find estimates how many of a source queue's messages are refused. listed has the broker's queues, if they are known.
 // Without it, the delay queues of another backoff schedule or namespace on RabbitMQ are missed.
 func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, listed []string) (found Found, err error) {
-	for i, queue := range delayQueuesOf(driver, source, listed) {
+	queues := delayQueuesOf(driver, source, listed)
+	for _, queue := range queues {
 		// Only the queues with long delays are sampled. The longest comes first, and counts as long in any case. The
 		// short ones are just counted, and only if messages were found in a long one.
-		isLong := i == 0 || queue.delay >= longDelay
+		isLong := queue.delay == queues[0].delay || queue.delay >= longDelay
 		if !isLong && found.Messages == 0 {
 			break
 		}
 		depth, err := f.inspect(ctx, driver, queue.name)
+		if queue.isWrongGuess(ctx, driver, err) {
+			continue
+		}
 		if err != nil {
 			return Found{}, err
 		}
@@ -92,9 +112,14 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 }
 
 // DelayQueues returns the queues in which a source's retries may be. listed is as for [Finder.Find].
-func DelayQueues(driver broker.Sifter, source string, listed []string) (names []string) {
-	for _, p := range delayQueuesOf(driver, source, listed) {
-		names = append(names, p.name)
+func DelayQueues(ctx context.Context, driver broker.Sifter, source string, listed []string) (names []string) {
+	for _, queue := range delayQueuesOf(driver, source, listed) {
+		if queue.twin != "" {
+			if _, err := driver.Depth(ctx, queue.name); queue.isWrongGuess(ctx, driver, err) {
+				continue
+			}
+		}
+		names = append(names, queue.name)
 	}
 	return names
 }
@@ -108,12 +133,17 @@ func delayQueuesOf(driver broker.Sifter, source string, listed []string) (all []
 	}
 	for _, name := range listed {
 		if delay, isOfSource := delayOf(name, source); isOfSource {
-			all = append(all, delayQueue{name, delay})
+			all = append(all, delayQueue{name: name, delay: delay})
 		}
 	}
 	if len(all) == 0 {
 		for _, delay := range usualDelays {
-			all = append(all, delayQueue{placer.RetryPlace(source, delay), delay})
+			if twins, ok := driver.(twinPlacer); ok {
+				plain, keyed := twins.RetryPlaces(source, delay)
+				all = append(all, delayQueue{name: plain, delay: delay, twin: keyed}, delayQueue{name: keyed, delay: delay, twin: plain})
+			} else {
+				all = append(all, delayQueue{name: placer.RetryPlace(source, delay), delay: delay})
+			}
 		}
 	}
 	slices.SortFunc(all, func(a, b delayQueue) int { return cmp.Compare(b.delay, a.delay) })

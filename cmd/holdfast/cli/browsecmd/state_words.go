@@ -66,7 +66,7 @@ func reasonText(m *broker.Stored, reason broker.Reason) string {
 }
 
 // delayInName matches the names of Holdfast's delay queues on RabbitMQ, which have the delay in milliseconds.
-var delayInName = regexp.MustCompile(`\.retry\.(\d+)\.`)
+var delayInName = regexp.MustCompile(`\.retry\.(\d+)(?:-keyed)?\.`)
 
 // delayOf returns the delay in the name of a delay queue, or 0 for another name.
 func delayOf(queue string) time.Duration {

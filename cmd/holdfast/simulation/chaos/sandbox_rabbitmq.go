@@ -140,7 +140,9 @@ func (r rabbitSandbox) remove(ctx context.Context, receiptQueueID string) error 
 	if receiptQueueID != "" {
 		queues = append(queues, r.ns.ReceiptQueue(receiptQueueID)) // the receipt queue
 	}
-	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: retryPolicy.Ladder, Hold: true})
+	// The consumers do not declare the queue, so their retries keep the routing key unless the URL says otherwise.
+	keepKey := r.url.KeepRoutingKey == nil || *r.url.KeepRoutingKey
+	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: retryPolicy.Ladder, Hold: true, KeepKey: keepKey})
 	for _, q := range declared.Queues {
 		queues = append(queues, q.Name)
 	}

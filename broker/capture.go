@@ -102,6 +102,11 @@ const (
 	HeaderBrake         = HeaderPrefix + "brake"
 	HeaderRefusedSince  = HeaderPrefix + "refused-since"
 	HeaderExhausted     = HeaderPrefix + "exhausted"
+	HeaderRecorded      = HeaderPrefix + "recorded"
+
+	// HeaderRunAgain is set by a person, in an edit, to repeat the work of a message that is parked as possibly half
+	// done: see [Capture].Recorded. It lacks HeaderPrefix, because an edit cannot set such headers.
+	HeaderRunAgain = "x-run-again"
 
 	// HeaderExpiration keeps the original's expiration. A copy must not have that itself, or the broker would delete it
 	// while it waits. A driver writes the header. It is not part of Capture.
@@ -236,6 +241,11 @@ type Capture struct {
 	// asked for that. It is only needed for a policy with one attempt, where Attempt is 1 in both cases. Otherwise it
 	// is false, since Attempt shows that the attempts have failed.
 	Exhausted bool
+
+	// Recorded is above 0 if a failed call may have committed the message's record in the inbox. A later call that
+	// finds only duplicates then parks the message as possibly half done. If [HeaderRunAgain] has this number, the inbox
+	// calls the message new instead. Recorded survives a replay.
+	Recorded int
 }
 
 // What a parked message says about its consumer's brake.
@@ -322,6 +332,9 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	if c.Exhausted {
 		set(HeaderExhausted, flagValue)
 	}
+	if c.Recorded > 0 { // as text, so that an older release passes it on in a form that every library can read
+		set(HeaderRecorded, strconv.Itoa(c.Recorded))
+	}
 }
 
 // flagValue is the value of a header that is either set or missing.
@@ -382,6 +395,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		NotBefore:     readOptionalTime(get, headerNotBefore),
 		RefusedSince:  readOptionalTime(get, HeaderRefusedSince),
 		Exhausted:     readFlag(get, HeaderExhausted),
+		Recorded:      readOptionalCount(get, HeaderRecorded),
 		Type:          CutText(r.text(HeaderType, math.MaxInt), maxName),
 		Host:          CutText(r.text(HeaderHost, math.MaxInt), maxName),
 		Release:       CutText(r.text(HeaderRelease, math.MaxInt), maxName),
@@ -426,6 +440,12 @@ func readOptionalTime(get func(string) (any, bool), name string) time.Time {
 func readFlag(get func(string) (any, bool), name string) bool {
 	r := headerReader{get: get}
 	return r.text(name, maxID) == flagValue
+}
+
+// readOptionalCount ignores an invalid value, for the same reason as readOptionalTime.
+func readOptionalCount(get func(string) (any, bool), name string) int {
+	r := headerReader{get: get}
+	return r.count(name, 0, 0)
 }
 
 // invalidIDRune reports whether r is forbidden in an id. People copy ids into shell commands, so a forged one must have

@@ -18,7 +18,7 @@ import (
 // History returns what remains of a capture when a message starts again: after a replay, or when any producer could
 // have written the headers. It keeps what people read: which failure this is, what went wrong first and last, and how
 // often. It drops everything that steers the message: the counts, the wait and the route. The route is replaced by
-// origin.
+// origin. Recorded stays, because the record in the inbox does.
 func (c *Capture) History(origin Origin) *Capture {
 	if c == nil {
 		return nil
@@ -27,6 +27,7 @@ func (c *Capture) History(origin Origin) *Capture {
 		ID: c.ID, Attempt: 1, Origin: origin, Token: c.Token, Trace: c.Trace,
 		Error: c.Error, ErrorSHA256: c.ErrorSHA256, Cause: c.Cause, Type: c.Type, Host: c.Host, Release: c.Release,
 		FirstError: c.FirstError, Failures: c.Failures, FirstFailedAt: c.FirstFailedAt, FailedAt: c.FailedAt,
+		Recorded: c.Recorded,
 	}
 	if now := time.Now(); h.FirstFailedAt.After(now.Add(maxWait)) { // over a day in the future
 		h.FirstFailedAt = now

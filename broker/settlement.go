@@ -70,6 +70,10 @@ type Settlement struct {
 	// FateRelease. The driver must not keep a reference to it.
 	Capture *Capture
 
+	// NeedsCopy says that the capture of FateDelay must reach the next attempt, even if the broker counts the attempts
+	// itself. A copy then waits for [Settlement.WholeDelay] in the hold queue.
+	NeedsCopy bool
+
 	// Reply is published to the message's ReplyTo before a delivery with FateDone is
 	// acknowledged. If the subscription does not allow the address
 	// ([Subscription].ReplyTo), the outcome is [ErrUnsupported]. If nobody waits for the
@@ -154,7 +158,7 @@ type Capabilities struct {
 
 	// Attempts: the broker's own delivery count is the attempt, as on SQS. Then a retry is not a copy, but a release
 	// that the broker delays. Facts.Crashes is 0, and every delivery that ends without a settlement spends an attempt.
-	// The capture of [FateDelay] is not kept, but its Wait is added to the delay.
+	// The capture of [FateDelay] is not kept without [Settlement].NeedsCopy, but its Wait is added to the delay.
 	Attempts bool
 
 	// Exact: the broker's delivery count is right on every delivery. An approximate one may be too high, so that a

@@ -36,8 +36,9 @@ var (
 // this transaction happens once. Anything outside, such as a mail or a call, may happen
 // again after a rollback: put it into an outbox.
 //
-// If you replay a message whose effect was never committed, it runs. If the effect was committed, the replay is a
-// duplicate. fn must use the context that it receives, through which [SetAside] finds this call.
+// If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the consumer parks the
+// message as possibly half done. [DoneAtCommit] turns that off. ctx must come from the handler's context, and fn must use
+// the one that it receives, through which [SetAside] finds this call.
 //
 // Give each queue its own consumer name, or a message is skipped when another queue has had one with the same id. If a
 // duplicate comes from another queue than the first message did, or has another type, [log/slog.Default] gets one
@@ -46,43 +47,47 @@ var (
 // A message without an id is refused with [store.ErrConfig], and the consumer parks it for a person. If the tables
 // need holdfast migrate, the error wraps [store.ErrSchema], and the consumer treats it as an outage: fn has not run, and
 // the message spends no attempt.
-func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func(context.Context) error) (Result, error) {
+func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func(context.Context) error, options ...OnceOption) (Result, error) {
 	if err := errors.Join(checkKey(consumer, id), require(tx != nil, errNoTx), require(fn != nil, errNoFn)); err != nil {
 		return Result{}, err
 	}
 	defer endEvent(ctx) // a message may have several events, and SetAside undoes the order checks of the last one only
 	key := messageKey{consumer, id.Message}
+	memo := callMemo(ctx, options)
 	if !takeBatchRecord(ctx, key) { // a surrounding Batch may have written the record already
 		handled := newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
 		first, earlier, err := tx.RecordInbox(ctx, handled)
 		if err != nil {
 			return Result{}, outageIfUnmigrated(fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err))
 		}
-		if !first {
+		if !first && !memo.InboxUse().Has(handlercall.RunAgain) {
+			memo.AddInboxUse(handlercall.Duplicate)
 			warnIfOriginsDiffer(ctx, earlier, handled)
 			return Result{Outcome: Duplicate, Earlier: earlier}, nil
 		}
 	}
 	ctx, call, end := beginCall(ctx, key)
 	defer end()
-	if err := applyOrUndo(ctx, tx, key, fn); err != nil {
+	if err := applyOrUndo(ctx, tx, key, memo, fn); err != nil {
 		return Result{}, err
 	}
 	if !call.aside.Load() { // SetAside sets it, if fn calls that
 		batching.InboxLogOf(ctx).AddWrite()
+		memo.AddInboxUse(handlercall.Recorded)
 		return Result{Outcome: Applied}, nil
 	}
 	// fn has put the message off with SetAside. With a record, it would be a duplicate when it comes back.
 	if err := tx.ForgetInbox(ctx, consumer, id.Message); err != nil {
 		return Result{}, fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, id.Message, err)
 	}
+	memo.AddInboxUse(handlercall.RolledBack)
 	return Result{Outcome: Aside}, nil
 }
 
 // applyOrUndo runs fn. If fn fails or panics, it removes the record and moves the event's marks back, so that the next
 // delivery does not look handled. It ignores errors of this cleanup: they mean that the transaction cannot commit
 // anyway.
-func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, fn func(context.Context) error) error {
+func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, memo *handlercall.Memo, fn func(context.Context) error) error {
 	applied := false
 	defer func() {
 		if applied {
@@ -90,7 +95,9 @@ func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, fn func(
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 		defer cancel()
-		if tx.ForgetInbox(ctx, key.consumer, key.id) == nil {
+		err := tx.ForgetInbox(ctx, key.consumer, key.id)
+		memo.AddInboxUse(afterForgetting(err))
+		if err == nil {
 			// openEvent returns the undo log of the event that has not ended yet, if there is one.
 			_ = openEvent(ctx).undoAll(ctx, tx, key.consumer)
 		}

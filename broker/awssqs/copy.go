@@ -164,7 +164,7 @@ func shrinkingCaptures(c *broker.Capture) []broker.Capture {
 func minimalCapture(c *broker.Capture) broker.Capture {
 	return broker.Capture{
 		ID: c.ID, Attempt: c.Attempt, Lap: c.Lap, Crashes: c.Crashes, Reason: c.Reason, Origin: c.Origin,
-		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait, RefusedSince: c.RefusedSince, Exhausted: c.Exhausted,
+		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait, RefusedSince: c.RefusedSince, Exhausted: c.Exhausted, Recorded: c.Recorded,
 	}
 }
 

@@ -86,6 +86,10 @@ func (d *delivery) prepareDelay(p *pendingSettlement, s broker.Settlement) error
 		return unsupported("a delay of %v, which is not one of the subscription's delays", s.Delay)
 	}
 	if caps := d.session.caps; caps.Delay && caps.Attempts {
+		if s.NeedsCopy {
+			s = optional.InOneWait(s)
+			return d.prepareWait(p, s, caps.Hold, HoldQueue(d.session.queue.name), s.Delay)
+		}
 		// A copy serves a long wait as several of the subscription's delays, and its headers carry the rest. Without a
 		// copy, the wait must be made in one piece.
 		p.redeliverAfter = s.WholeDelay()

@@ -332,9 +332,11 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
  * Records a message, or an id, in the inbox. It resolves to true if that is new.
  * `consumer` is the name under which the ids are kept: give each queue its own. If you take the id from the body, add
  * the event's type to it. This function warns if one id comes from two queues, or with two types.
+ * If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the message is parked
+ * as possibly half done. Set `doneAtCommit` if the work after the commit may be skipped, or is also done for a duplicate.
  * It throws an Outage if the database needs holdfast migrate.
  */
-export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
+export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string; doneAtCommit?: boolean }): Promise<boolean>;
 
 /** Adds a message for the relay, and resolves to its id. */
 export function addToOutbox(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array> | WithTexts<OutboxOptions>): Promise<string>;

@@ -27,7 +27,9 @@ func (j *job) settle() {
 	j.applyBrake()            // may change j.decision: the brake pauses the consumer when most messages fail
 	j.applySecretRule()       // may turn a park into a discard, if the message matches SensitiveKeys
 	j.strict.endRecordedRun() // StrictOrder has noted the run as a possible crash, and it was none
-	if j.retryInPlace() {     // with StrictOrder, a retry waits in the consumer
+	j.endInboxUse(true)       // of a handler that was left behind
+	needsCopy := j.carryRecordNote()
+	if j.retryInPlace() { // with StrictOrder, a retry waits in the consumer
 		return
 	}
 	if j.decision.Kept { // the retry waits in the consumer, unacknowledged: see kept.go
@@ -49,6 +51,7 @@ func (j *job) settle() {
 		}
 		settlement.Delay = j.decision.Wait
 		settlement.Capture = newCapture(j, now)
+		settlement.NeedsCopy = needsCopy
 	case broker.FateHold, broker.FatePark:
 		settlement.Capture = newCapture(j, now)
 		// A turn is a wait that costs the message nothing, because the service is at fault, as when it is busy. As a
@@ -367,7 +370,13 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	if earlier := j.driverFacts.Capture; earlier != nil {
 		c = *earlier
 	} else {
-		c.ID = broker.CaptureID(m)
+		c.ID = j.captureID // a halfDoneError has named it already
+		if c.ID == "" {
+			c.ID = broker.CaptureID(m)
+		}
+	}
+	if j.facts.Try > 0 { // otherwise no handler has run, and the note stays as it came
+		c.Recorded = j.note.number
 	}
 	if c.Trace == "" {
 		c.Trace = j.span.traceParent()

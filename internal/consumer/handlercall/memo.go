@@ -16,6 +16,7 @@ type Memo struct {
 	message   atomic.Pointer[broker.Message] // what Message returns; nil in a batch
 	received  atomic.Pointer[broker.Message] // the seed of deduplication ids: message or a stand-in; nil in most batches
 	published atomic.Pointer[sync.Map]       // has the deduplication ids in use; nil until the first
+	inbox     atomic.Uint32                  // an InboxUse
 }
 
 type memoKey struct{}
@@ -60,6 +61,7 @@ func (m *Memo) Message() *broker.Message {
 // Begin empties the memo for a new call. received is nil for a batch.
 func (m *Memo) Begin(received *broker.Message) {
 	m.message.Store(received)
+	m.inbox.Store(0)
 	if received != nil && received.Headers[broker.HeaderImported] != nil {
 		// An operator may import the same message from a file twice. What the handler publishes the second time must
 		// not be dropped as a repeat.

@@ -154,6 +154,9 @@ func (d *Delivery[T]) Settle(set broker.Settlement, done func(error)) {
 	case set.Fate == broker.FateDelay && (d.Uncounted || !s.config.Capabilities.Attempts):
 		// The broker would not count a redelivery as an attempt, so a copy must carry the count.
 		d.copyThenAck(Copy{To: ToDelayQueue, Wait: set.Delay, Capture: set.Capture}, done)
+	case set.Fate == broker.FateDelay && set.NeedsCopy: // a redelivery would lack the new failure headers
+		set = optional.InOneWait(set)
+		d.copyThenAck(Copy{To: ToHoldQueue, Wait: set.Delay, Capture: set.Capture}, done)
 	case set.Fate == broker.FateDelay: // a retry
 		// A long wait is normally split over several copies. A nack makes no copy, so it waits for the whole of it.
 		d.nack(d.capDelay(set.WholeDelay()), done)

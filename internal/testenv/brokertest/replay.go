@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // A replay sends a parked message back from the queue where it has waited for a person. These cases check that its
@@ -15,6 +16,7 @@ import (
 var replayCases = []testCase{
 	{name: "three_times_keeps_the_history", run: replayedToQueue, requires: hasOwnSifter},
 	{name: "three_times_to_its_origin_keeps_the_history", run: replayedToOrigin, requires: replaysToOrigin},
+	{name: "a_half_done_message_stays_parked", run: halfDoneStaysParked, needs: all(delays), requires: hasOwnSifter},
 }
 
 func replayedToQueue(s *fixture) {
@@ -50,6 +52,35 @@ func (s *fixture) replayThreeTimes(target func(*broker.Stored) broker.Target) {
 	showsLastFailure := c.Attempt == 1 && c.Error == "error 4" && c.Failures == times+1
 	if !keepsFirstFailure || !showsLastFailure {
 		s.Errorf("after %d replays the record is\n %+v, and the first was\n %+v", times, *c, *first)
+	}
+	consumer.stop()
+	s.wantDepthsWithParked(1)
+}
+
+// halfDoneStaysParked checks that Capture.Recorded travels with a retry and with a replay. The handler reports what the
+// inbox would: its first call commits a record and fails, and the later ones find a duplicate.
+func halfDoneStaysParked(s *fixture) {
+	s.publish("a")
+	var calls atomic.Int64
+	consumer := s.startConsumer(s.client, func(ctx context.Context, m *holdfast.Message) error {
+		if calls.Add(1) == 1 {
+			handlercall.MemoOf(ctx).AddInboxUse(handlercall.Recorded)
+			return errFail
+		}
+		if m.Headers[broker.HeaderRecorded] == nil {
+			s.Errorf("call %d lacks the note, which another process would not know", calls.Load())
+		}
+		handlercall.MemoOf(ctx).AddInboxUse(handlercall.Duplicate)
+		return nil
+	})
+	if c := s.awaitOneParked().Capture; c.Attempt != 2 || c.Recorded != 1 || c.Cause != errFail.Error() {
+		s.Errorf("parked with %+v", *c)
+	}
+	s.moveParked(func(*broker.Stored) broker.Action {
+		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}, Fresh: true}
+	})
+	if c := s.awaitOneParked().Capture; c.Failures != 3 || c.Recorded != 1 {
+		s.Errorf("after a replay, parked with %+v", *c)
 	}
 	consumer.stop()
 	s.wantDepthsWithParked(1)

@@ -12,6 +12,7 @@ const { ReceivedMessage } = require("./message");
 const { PublishError, outgoing } = require("./outgoing");
 const { publication } = require("./protocol");
 const { Queue } = require("./queue");
+const { inboxUseOf } = require("./records");
 const { flushSentry } = require("./sentry");
 const { Sidecar, exitError } = require("./sidecar");
 
@@ -169,6 +170,7 @@ class App {
     }
     const answer = await this.#sender().ask("send", { message: publication(message), declare: message.declare, timeout });
     if (answer.error) throw new PublishError(answer.error, { outcomeUnknown: answer.unknown, messageId: message.id });
+    inboxUseOf()?.notePublished();
     return message.id;
   }
 

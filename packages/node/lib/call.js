@@ -9,6 +9,7 @@ const { AwaitTracker } = require("./awaits");
 const { describe, httpResponse } = require("./exception");
 const { ReceivedMessage } = require("./message");
 const { verdictLine } = require("./protocol");
+const { inboxUseOf } = require("./records");
 const { inOwnScope } = require("./sentry");
 
 /** @import { Result } from "../index" */
@@ -53,8 +54,9 @@ class Call {
   }
 
   /** Resolves to the verdicts' lines, and never rejects. */
-  run() {
-    return inOwnScope(this.#queue.settings.sensitive_keys?.length > 0, () => this.#run());
+  async run() {
+    const lines = await inOwnScope(this.#queue.settings.sensitive_keys?.length > 0, () => this.#run());
+    return this.#messages.map((message, i) => ({ ...lines[i], inbox: inboxUseOf(message)?.report(message) }));
   }
 
   async #run() {

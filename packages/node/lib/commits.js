@@ -55,14 +55,12 @@ function guardTransaction(connection) {
 }
 
 /**
- * Follows a new row of the inbox until its transaction ends, to learn whether it is committed. A retry of its message
- * would then be skipped as a duplicate, which deserves a warning.
- * @type {(connection: any, message: unknown) => void}
+ * Returns the new rows of the inbox in the connection's transaction, which are followed until that ends.
+ * @param {any} connection
  */
-function watchRecord(connection, message) {
+function watchRecords(connection) {
   const state = guardTransaction(connection);
-  state.records ??= new UncommittedRecords();
-  state.records.add(message);
+  return (state.records ??= new UncommittedRecords());
 }
 
 /**
@@ -74,6 +72,7 @@ function watchRelease(connection) {
   const release = connection.release;
   if (!release) return;
   connection.release = (/** @type {unknown[]} */ ...args) => {
+    states.get(connection)?.records?.end("maybeCommitted"); // by the connection's next user
     states.set(connection, { hasWritten: false });
     return release.apply(connection, args);
   };
@@ -94,7 +93,11 @@ function watchStatements(connection, method, impliedSQL) {
     const isCommit = typeof sql === "string" && commitStatement.test(sql);
     const isBeginOrRollback = typeof sql === "string" && beginOrRollbackStatement.test(sql);
     // The next transaction gets a new state. The code below still uses that of the transaction which is ending.
-    if (isBeginOrRollback || isCommit) states.set(connection, { hasWritten: false });
+    if (isBeginOrRollback || isCommit) {
+      states.set(connection, { hasWritten: false });
+      // A COMMIT can take effect although it fails, and MySQL's BEGIN commits too.
+      state.records?.end(state.endedBy || /^\s*ROLLBACK/i.test(sql) ? "rolledBack" : "maybeCommitted");
+    }
     if (isBeginOrRollback) return send(...args);
     // MySQL has rolled the transaction back, so fail each further statement until the program rolls back too.
     if (state.endedBy) {
@@ -106,9 +109,10 @@ function watchStatements(connection, method, impliedSQL) {
       // PostgreSQL answers the COMMIT of an aborted transaction with the command tag ROLLBACK.
       const ranAsWritten = !isCommit || result?.command !== "ROLLBACK";
       if (ranAsWritten) {
-        if (!error) state.records?.follow(sql, isCommit); // notes savepoints, and the commit
+        if (!error) state.records?.follow(sql); // notes savepoints
         return error;
       }
+      state.records?.end("rolledBack");
       return new Error("PostgreSQL has rolled this transaction back, because a statement had failed: catch errors outside it, or around a savepoint");
     });
   };
@@ -159,4 +163,4 @@ function refuse({ endedBy, hasPromises }, callback) {
   return new EventEmitter(); // stands in for the driver's query object
 }
 
-module.exports = { guardTransaction, watchRecord };
+module.exports = { guardTransaction, watchRecords };

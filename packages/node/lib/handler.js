@@ -8,6 +8,7 @@ const { decoder, encode, ownDecoder } = require("./body");
 const { types } = require("./builtins");
 const { ReceivedMessage } = require("./message");
 const { runMiddleware } = require("./middleware");
+const { inboxUseOf } = require("./records");
 const { continueTrace } = require("./trace");
 const { failed, isError } = require("./verdicts");
 
@@ -76,6 +77,7 @@ class Handler {
     } catch (error) {
       // message.publish only collects, until the verdict. Taking what it has collected drops that.
       messages.forEach(ReceivedMessage.takePublished);
+      inboxUseOf(messages[0])?.noteThrown();
       return messages.map(() => failed(error));
     }
   }

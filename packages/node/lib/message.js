@@ -2,6 +2,7 @@
 // The Message that a handler gets. index.d.ts documents its fields.
 
 const { outgoing } = require("./outgoing");
+const { refuseInOpenTransaction, runAgain } = require("./records");
 
 /** @import { Message, Result } from "../index" */
 
@@ -40,6 +41,7 @@ class ReceivedMessage {
     this.lap = request.lap ?? 0; // how often it was held: a long wait that spends no attempt
     this.redelivered = request.redelivered ?? false;
     this.tombstone = request.tombstone ?? false;
+    if (request.run_again) runAgain(this);
   }
 
   // A getter, because Node makes the signal at its first use, and that is slow.
@@ -50,6 +52,7 @@ class ReceivedMessage {
   /** @type {Message["publish"]} */
   publish = (body, options) => {
     if (!this.#published) throw new Error("the handler of this message has ended, so it can publish no more");
+    refuseInOpenTransaction(this);
     this.#published.push(outgoing(body, options));
   };
 

@@ -5,7 +5,7 @@ const { isDeepStrictEqual } = require("./builtins");
 const { Handler } = require("./handler");
 const { inCall } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
-const { warnOfSkippedRetries } = require("./records");
+const { beginInboxUse } = require("./records");
 const { Park, failed } = require("./verdicts");
 
 /** @import { Message, Result } from "../index" */
@@ -74,10 +74,9 @@ class Queue {
   async run(messages) {
     const handler = this.handlerOf(messages[0]);
     if (!handler) return [failed(new Park(`no handler for the message type ${JSON.stringify(typeOf(messages[0]).slice(0, maxQuotedLength))}`))];
-    const results = await inCall(messages, this.#log, async () => {
-      const handled = await handler.run(messages);
-      warnOfSkippedRetries(messages, handled); // of failed messages whose id is already in the inbox table
-      return handled;
+    const results = await inCall(messages, this.#log, () => {
+      beginInboxUse(messages);
+      return handler.run(messages);
     });
     if (this.#hooks.afterMessage.length > 0) await this.#log.runHooks("afterMessage", this.#hooks.afterMessage);
     return results;

@@ -1,42 +1,170 @@
 "use strict";
-// Warns if a message fails after its record in the inbox was committed.
+// Collects what one call of a handler has found in the inbox, and what has become of its new records.
 //
-// The inbox is a table in which `once` records ids, to recognise duplicates. It will take the retry for a duplicate, so
-// the message's work is lost. That easily happens in a batch that catches one message's error, and commits the rest.
-// This only warns, because many handlers do further work after their commit on purpose.
+// A record is the row with which `once` notes a message's id, so that a duplicate is skipped. A call can commit one and
+// then fail, and its retry would be skipped. The holdfast binary parks such a message, and this file reports the facts
+// that it needs. They also show when message.publish would be unsafe.
 
-const { ReceivedMessage } = require("./message");
 const { currentCall } = require("./places");
 
-/** @import { Result } from "../index" */
+/** @import { Message } from "../index" */
+/**
+ * @typedef {object} Answer one answer of once
+ * @property {"duplicate" | "open" | "maybeCommitted" | "rolledBack"} state only a watched transaction is "open"
+ * @property {object} [transaction] the same for the records of one transaction, if that is known
+ * @property {boolean} [doneAtCommit] the option of once
+ */
 
 const savepointStatement = /^\s*(SAVEPOINT|RELEASE|ROLLBACK)\s+(?:WORK\s+|TRANSACTION\s+)?(?:TO\s+)?(?:SAVEPOINT\s+)?["`]?([^\s"`;]+)/i;
 
-/**
- * The owners of committed records. An owner is the message, or the handler's call if once was given only an id.
- * @type {WeakSet<object>}
- */
-const committed = new WeakSet();
+/** @type {WeakMap<object, InboxUse>} by the running call, and by each of its messages */
+const uses = new WeakMap();
 
-/** The new records of one transaction. A rollback to a savepoint takes the later ones back. */
-class UncommittedRecords {
-  /** @type {object[]} the message or the call of each, oldest first */
-  #owners = [];
-  /** @type {{ name: string, recordsBefore: number }[]} */
-  #savepoints = [];
+/** @type {WeakSet<Message>} the messages whose work a person wants repeated */
+const runningAgain = new WeakSet();
 
-  /** @param {unknown} message or an id */
-  add(message) {
-    const owner = message instanceof ReceivedMessage ? message : currentCall();
-    if (owner) this.#owners.push(owner);
+/** The answers that once has given in one call. */
+class InboxUse {
+  #messages;
+  /** @type {Map<Message | undefined, Answer[]>} under undefined are those of a batch for ids that no message has */
+  #answers = new Map();
+  /** @type {Map<object | undefined, Set<object>>} the messages, or else the answers, of each transaction */
+  #owners = new Map();
+  #hasPublished = false;
+  #hasThrown = false;
+
+  /** @param {readonly Message[]} messages */
+  constructor(messages) {
+    this.#messages = messages;
+  }
+
+  /** The handler has sent a message with app.publish. */
+  notePublished() {
+    this.#hasPublished = true;
+  }
+
+  /** The handler has thrown, so all messages of the call have failed together. */
+  noteThrown() {
+    this.#hasThrown = true;
   }
 
   /**
-   * Updates the records after a statement of the transaction has succeeded.
-   * @type {(sql: unknown, isCommit: boolean) => void}
+   * Returns the message for which once was called, if that is known.
+   * @param {any} given a message or an id
    */
-  follow(sql, isCommit) {
-    if (isCommit) this.#owners.forEach((owner) => committed.add(owner));
+  messageOf(given) {
+    if (uses.get(given) === this) return /** @type {Message} */ (given);
+    const id = given?.id ?? given;
+    const candidates = this.#messages.length === 1 ? this.#messages : this.#messages.filter((message) => message.id === id);
+    return candidates.length === 1 ? candidates[0] : undefined;
+  }
+
+  /** @type {(message: Message | undefined, answer: Answer) => void} */
+  add(message, answer) {
+    const answers = this.#answers.get(message) ?? [];
+    answers.push(answer);
+    this.#answers.set(message, answers);
+    if (answer.transaction) this.#owners.set(answer.transaction, (this.#owners.get(answer.transaction) ?? new Set()).add(message ?? answer));
+  }
+
+  /** @param {Message} message */
+  answersFor(message) {
+    return [...(this.#answers.get(message) ?? []), ...(this.#answers.get(undefined) ?? [])];
+  }
+
+  /**
+   * Returns the field "inbox" of the message's verdict: see docs/consume/workers.md.
+   * @param {Message} message
+   */
+  report(message) {
+    const answers = this.answersFor(message).filter(({ doneAtCommit }) => !doneAtCommit);
+    if (answers.length === 0) return undefined;
+    const standing = answers.filter(({ state }) => state === "open" || state === "maybeCommitted");
+    const facts = {
+      new: standing.length > 0,
+      rolled_back: answers.some(({ state }) => state === "rolledBack"),
+      duplicate: answers.some(({ state }) => state === "duplicate"),
+      together: standing.some(({ transaction }) => (this.#owners.get(transaction)?.size ?? 0) > 1),
+      published: this.#hasPublished,
+      whole_batch: this.#hasThrown,
+    };
+    return Object.fromEntries(Object.entries(facts).filter(([, holds]) => holds));
+  }
+}
+
+/**
+ * Begins to collect. It must run inside the handler's call.
+ * @param {readonly Message[]} messages
+ */
+function beginInboxUse(messages) {
+  const use = new InboxUse(messages);
+  for (const key of [currentCall() ?? {}, ...messages]) uses.set(key, use);
+}
+
+/**
+ * Returns the InboxUse of a message's call, or else of the running one.
+ * @param {any} [message]
+ */
+function inboxUseOf(message) {
+  return uses.get(message) ?? uses.get(currentCall() ?? {});
+}
+
+/** @param {Message} message is called new by once, although it has a record */
+function runAgain(message) {
+  runningAgain.add(message);
+}
+
+/**
+ * Notes the database's answer to once, and returns what the handler is told.
+ * @param {unknown} given a message or an id
+ * @param {boolean} isFirst the database has made a new record
+ * @param {{ doneAtCommit?: boolean, watched?: UncommittedRecords, transaction?: object }} about watched follows the
+ *   transaction, if its end can be seen. Otherwise transaction may identify it.
+ */
+function noteAnswer(given, isFirst, { doneAtCommit, watched, transaction }) {
+  const use = inboxUseOf(given);
+  const message = use?.messageOf(given);
+  const isNew = isFirst || (message !== undefined && runningAgain.has(message));
+  /** @type {Answer} */
+  const answer = isNew ? { state: "maybeCommitted", transaction: watched ?? transaction, doneAtCommit } : { state: "duplicate", doneAtCommit };
+  if (isNew) watched?.add(answer);
+  use?.add(message, answer);
+  return isNew;
+}
+
+/**
+ * Throws if a record that may be the message's waits for its commit.
+ * @param {Message} message
+ */
+function refuseInOpenTransaction(message) {
+  if (uses.get(message)?.answersFor(message).some(({ state }) => state === "open")) {
+    throw new Error(
+      "message.publish would send only after the commit of the inbox's record, and if that failed, the retry would be a duplicate: " +
+        "add the message to the outbox with addToOutbox, or publish after the transaction, also for a duplicate",
+    );
+  }
+}
+
+/** The new records of one transaction. A rollback to a savepoint takes the later ones back. */
+class UncommittedRecords {
+  /** @type {Answer[]} oldest first */
+  #answers = [];
+  /** @type {{ name: string, recordsBefore: number }[]} */
+  #savepoints = [];
+
+  /** @param {Answer} answer */
+  add(answer) {
+    answer.state = "open";
+    this.#answers.push(answer);
+  }
+
+  /** @param {"maybeCommitted" | "rolledBack"} state what the end of the transaction has made of its records */
+  end(state) {
+    for (const answer of this.#answers) answer.state = state;
+  }
+
+  /** @param {unknown} sql a statement of the transaction that has succeeded */
+  follow(sql) {
     const match = typeof sql === "string" && savepointStatement.exec(sql);
     if (match) this.#followSavepoint(match[1].toUpperCase(), match[2].toLowerCase());
   }
@@ -46,33 +174,15 @@ class UncommittedRecords {
     // We watch a transaction only from its first write on. So an unknown savepoint is older than all that we know.
     const position = this.#savepoints.findLastIndex((savepoint) => savepoint.name === name);
     if (verb === "SAVEPOINT") {
-      this.#savepoints.push({ name, recordsBefore: this.#owners.length });
+      this.#savepoints.push({ name, recordsBefore: this.#answers.length });
     } else if (verb === "RELEASE") {
       this.#savepoints.splice(Math.max(position, 0)); // this savepoint and all later ones
     } else {
       // ROLLBACK TO removes the later records and savepoints, and keeps the savepoint itself.
-      this.#owners.splice(this.#savepoints[position]?.recordsBefore ?? 0);
+      for (const answer of this.#answers.splice(this.#savepoints[position]?.recordsBefore ?? 0)) answer.state = "rolledBack";
       this.#savepoints.splice(position + 1);
     }
   }
 }
 
-/**
- * Warns of each failed message whose record is committed. It must run inside the handler's call.
- * @type {(messages: ReceivedMessage[], results: Result[]) => void}
- */
-function warnOfSkippedRetries(messages, results) {
-  const call = currentCall();
-  if (!call) return;
-  const failed = messages.filter((_, i) => !["done", "discard"].includes(results[i].verdict));
-  // A bare id may be that of any message of a batch, so it is known to belong to a failed one only if all have failed.
-  const bareIdHasFailed = committed.has(call) && failed.length === messages.length;
-  for (const message of failed.filter((message) => bareIdHasFailed || committed.has(message))) {
-    call.log.warn(
-      `message ${JSON.stringify(message.id)} of ${message.queue} has failed after its record in the inbox was committed, so once will skip its retry. ` +
-        "Do all its work before that commit: in a batch, give each message its own transaction or savepoint",
-    );
-  }
-}
-
-module.exports = { UncommittedRecords, warnOfSkippedRetries };
+module.exports = { UncommittedRecords, beginInboxUse, inboxUseOf, noteAnswer, refuseInOpenTransaction, runAgain };

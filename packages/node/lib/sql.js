@@ -9,10 +9,11 @@
 const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
-const { guardTransaction, watchRecord } = require("./commits");
+const { guardTransaction, watchRecords } = require("./commits");
 const { callAdd, callOnce, firstPlaceOnMySQL } = require("./mysql");
 const { placeOf, warnOfTwoPlaces } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
+const { noteAnswer } = require("./records");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
 const { Outage, Park } = require("./verdicts");
@@ -155,13 +156,15 @@ async function recordAndCompare(client, schema, consumer, id, place) {
 }
 
 /** @type {typeof declared.once} */
-async function once(transaction, consumer, message, { schema = "holdfast" } = {}) {
+async function once(transaction, consumer, message, { schema = "holdfast", doneAtCommit } = {}) {
   const id = inboxId(message);
   const place = placeOf(message);
   const isNew = await write(transaction, async (client) => {
     const answer = await recordAndCompare(client, schema, consumer, id, place);
-    if (answer === true && client.driver) watchRecord(client.driver, message); // to warn if a retry follows its commit
-    return answer;
+    if (typeof answer !== "boolean") return answer;
+    // Prisma hides its connection, but makes an object for each transaction.
+    const about = client.driver ? { watched: watchRecords(client.driver) } : { transaction: client.cannotReadProcedures ? transaction : undefined };
+    return noteAnswer(message, answer, { ...about, doneAtCommit });
   });
   // An unreadable answer must not count as "duplicate", which would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");

@@ -67,11 +67,7 @@ class Call:
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))
         results = [self._finish(message) for message in self._messages]
-        # records are the ids that the handler has put into the inbox. If one is committed and its message is retried
-        # all the same, the retry would be skipped as a duplicate.
-        if writes.records:
-            with suppress(Exception):  # the program's logging may raise
-                writes.warn_of_skipped_retries(self._messages, results, is_batch=self._handler.batch)
+        results = writes.with_inbox_reports(self._messages, results)
         if self._hooks.after_message:
             await self._run_after_message_hooks()
         return results

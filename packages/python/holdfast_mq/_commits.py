@@ -1,21 +1,22 @@
 """Compares the end of a handler's call with the ends of its transactions.
 
 A handler may record its message's id in the inbox table with `once`, so that duplicates are skipped, and add
-messages to the outbox table. Two things can go wrong. If the transaction was rolled back without an
-exception, the message would be acknowledged without its effect, so the call must fail. If the record was
-committed and the message then fails, its retry is skipped as a duplicate, so this warns.
+messages to the outbox table. If the transaction was rolled back without an exception, the message would be
+acknowledged without its effect, so the call must fail. _inbox_use.py deals with the opposite: a call that fails after
+its commit.
 """
 
+import dataclasses
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from ._log import FailureLog, log
+from ._inbox_use import InboxUse, Transaction
+from ._log import FailureLog
 from ._message import Message
 from ._verdicts import Result
 
 ROLLED_BACK = "the transaction was rolled back, but nothing has said so: catch errors outside it, or around a savepoint"
-_SKIPPED_RETRY = "message %r of %s has failed after its record in the inbox was committed, so once will skip its retry. Do all its work before that commit: %s"
 
 _failure_log = FailureLog(sensitive=False)
 
@@ -27,25 +28,14 @@ class CallWrites:
         # The error for each write that was silently rolled back, by Write.name. If the handler runs its transaction
         # again, the commit of the same name removes the error.
         self.uncommitted: dict[Hashable, Exception] = {}
-        self.records: list[Write] = []  # the writes to the inbox, each of which records one id
+        self.inbox = InboxUse()
         self.messages: Sequence[Message] = ()  # those of the call, while it runs
 
-    def warn_of_skipped_retries(self, messages: Sequence[Message], results: Sequence[Result], *, is_batch: bool) -> None:
-        """Warns of each message that has failed although its record in the inbox is committed.
-
-        It only warns, because many handlers do further work after their commit on purpose.
-        """
-        recorded = {record.message for record in self.records if record.is_committed}
-        if not recorded:
-            return
-        failed = [message for message, result in zip(messages, results, strict=True) if result.verdict not in ("done", "discard")]
-        # If `once` got a bare id, the record's message is None, and may be any message of the batch. It is known to be
-        # a failed one only if all have failed.
-        bare_id_has_failed = None in recorded and len(failed) == len(messages)
-        advice = "in a batch, give each message its own transaction or savepoint" if is_batch else "with SQLAlchemy, in atomic_session"
-        for message in failed:
-            if bare_id_has_failed or message in recorded:
-                log.warning(_SKIPPED_RETRY, message.id, message.queue, advice)
+    def with_inbox_reports(self, messages: Sequence[Message], results: list[Result]) -> list[Result]:
+        """Adds to each result what the binary must know of the inbox. Call it once, at the end of the call."""
+        reports = self.inbox.reports(messages)
+        self.inbox = InboxUse()  # lets go of the transactions
+        return [dataclasses.replace(result, _inbox=report) if report else result for result, report in zip(results, reports, strict=True)]
 
 
 _current_writes: ContextVar[CallWrites | None] = ContextVar("writes", default=None)
@@ -57,6 +47,12 @@ def current_messages() -> Sequence[Message]:
     return writes.messages if writes else ()
 
 
+def note_published() -> None:
+    """Tells the running handler's call, if there is one, that app.publish has sent a message."""
+    if writes := _current_writes.get():
+        writes.inbox.has_published = True
+
+
 @contextmanager
 def expect_commits(messages: Sequence[Message], writes: CallWrites) -> Iterator[None]:
     """Collects the block's writes in writes, and then raises if one of them was silently rolled back."""
@@ -66,32 +62,33 @@ def expect_commits(messages: Sequence[Message], writes: CallWrites) -> Iterator[
         message._writes = writes
     try:
         yield
+    except BaseException:
+        writes.inbox.has_raised = True
+        raise
     finally:
         _current_writes.reset(token)
         writes.messages = ()
         for message in messages:
             message._writes = None
     for error in writes.uncommitted.values():
+        writes.inbox.has_raised = True
         raise error  # the first one is enough to fail the call
 
 
 class Write:
-    """A row of the inbox (is_record) or of the outbox. It reports its commit or loss to the call that has written
-    it.
+    """A row of the inbox or of the outbox. It reports its commit or loss to the call that has written it.
 
     name stays the same if the handler repeats the write. Outbox rows with the same destination and key share one.
-    message is the Message that was passed to `once`, if any. A new record adds itself to its call's CallWrites.
+    message is the Message that was passed to `once`, if any.
     """
 
-    def __init__(self, name: Hashable, message: Message | None = None, *, is_record: bool = False) -> None:
+    def __init__(self, name: Hashable, message: Message | None = None) -> None:
         self.name = name
         self.message = message
         self.is_committed = False
         self._writes = _current_writes.get()
         if message is not None and message._writes is not None:  # the context does not follow into a thread pool
             self._writes = message._writes
-        if is_record and self._writes is not None:
-            self._writes.records.append(self)
 
     def committed(self) -> None:
         self.is_committed = True
@@ -106,3 +103,43 @@ class Write:
             _failure_log.report_outside_call(error, "%s", why)  # there is no call to fail
         else:
             self._writes.uncommitted[self.name] = error
+
+
+class Record(Write):
+    """One call of `once`, and the row of the inbox that it writes or finds. given is its message or id."""
+
+    def __init__(self, name: Hashable, given: object, *, done_at_commit: bool) -> None:
+        super().__init__(name, given if isinstance(given, Message) else _message_with(given))
+        self.done_at_commit = done_at_commit
+        self.is_new = False
+        self.transaction: Transaction | None = None  # None if the package cannot see its end
+
+    def answer(self, is_first: bool) -> bool:
+        """Takes the database's answer, and returns what the handler is told. A person may want the work repeated."""
+        self.is_new = is_first or (self.message is not None and self.message._run_again)
+        return self.is_new
+
+    def report(self, transaction: Transaction | None) -> bool:
+        """Adds the record to its call, and returns is_new."""
+        if self._writes is not None:
+            self.transaction = transaction
+            self._writes.inbox.add(self)
+        return self.is_new
+
+    def failed(self, why: str, cause: BaseException | None) -> None:
+        super().failed(why, cause)
+        if why != ROLLED_BACK:  # so it may be committed
+            self.transaction = None
+
+    def is_open(self) -> bool:
+        return not self.is_committed and self.transaction is not None and self.transaction.is_open()
+
+    def is_rolled_back(self) -> bool:
+        return not self.is_committed and self.transaction is not None and not self.transaction.is_open()
+
+
+def _message_with(message_id: object) -> Message | None:
+    """Returns the running handler's message for which `once` has got this id, if that is known."""
+    messages = current_messages()
+    candidates = messages if len(messages) == 1 else [message for message in messages if message.id == message_id]
+    return candidates[0] if len(candidates) == 1 else None

@@ -15,6 +15,7 @@ from typing import Any
 
 from . import _mysql
 from ._commits import ROLLED_BACK, Write
+from ._inbox_use import Transaction
 
 # Matches only the savepoint names that Django generates, as in SAVEPOINT "s140_x2", since the wrapper sees each of
 # those savepoints being made.
@@ -49,6 +50,17 @@ def expect_commit(connection: Any, write: Write, lookup: tuple[str, list[Any]] |
         if lookup or not watcher.transaction.has_write:
             watcher.transaction.has_write = True
             watcher.add_callback(write, lookup)
+
+
+def watched(connection: Any) -> Transaction | None:
+    """Describes the transaction of the outermost atomic block. Those of a TestCase do not count: they never commit."""
+    if not connection.in_atomic_block:
+        return None
+    watcher = _watcher_of(connection)
+    transaction = watcher.transaction
+    blocks = getattr(watcher.connection, "atomic_blocks", [])  # Django keeps this one list up to date
+    outermost = next((block for block in blocks if not getattr(block, "_from_testcase", False)), None)
+    return Transaction(transaction, lambda: watcher.transaction is transaction and outermost in blocks)
 
 
 def _watcher_of(connection: Any) -> "_Watcher":

@@ -73,6 +73,8 @@ class Message:
     # While its handler runs, this is that call's _commits.CallWrites. Through it, `once` finds the call even from
     # another thread.
     _writes: Any = field(default=None, init=False, repr=False)
+    # A person wants its work repeated, so `once` calls it new although it has a record.
+    _run_again: bool = field(default=False, init=False, repr=False)
 
     def publish(
         self,
@@ -97,9 +99,16 @@ class Message:
         further keywords say.
 
         If no queue takes it, the attempt has failed. For an event that may have no subscriber, pass mandatory=False.
+
+        Inside a transaction in which `once` has called the message new, use add_to_outbox instead.
         """
         if self._published is None:
             raise RuntimeError("the handler of this message has ended, so it can publish no more")
+        if self._writes is not None and self._writes.inbox.has_open_record(self):
+            raise RuntimeError(
+                "message.publish would send only after the commit of the inbox's record, and if that failed, the retry would be a duplicate: "
+                "add the message to the outbox with add_to_outbox, or publish after the transaction, also for a duplicate"
+            )
         publication = new_publication(
             body,
             exchange=exchange,

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from . import _clients, _sqlalchemy
 from ._commits import Write
+from ._inbox_use import Transaction
 from ._records import records_of
 
 T = TypeVar("T")
@@ -106,6 +107,9 @@ class OuterTransaction:
         self._records.add(write)
         self._kept[write.name] = _KeptRecord(write, insert)
         return True
+
+    def watched(self) -> Transaction | None:
+        return _sqlalchemy.watched(self._transaction)
 
     def _note_rollback(self, *_: Any) -> None:
         """Handles a rollback to a savepoint. self._records has already seen it, and lowered its depth.

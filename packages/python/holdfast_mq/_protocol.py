@@ -44,7 +44,9 @@ def settings_line(queues: dict[str, dict[str, Any]], store: StoreSettings | None
 def read_message(request: dict[str, Any]) -> Message:
     """Reads a message. In the line, "id" names this delivery, and "message_id" is the message's own id."""
     copied = {name: value for name, value in request.items() if name in _COPIED_FIELDS}
-    return Message(id=request.get("message_id", ""), body=b64decode(request["body"]), **copied)
+    message = Message(id=request.get("message_id", ""), body=b64decode(request["body"]), **copied)
+    message._run_again = request.get("run_again", False)
+    return message
 
 
 def read_parked(data: dict[str, Any]) -> Parked:
@@ -71,6 +73,8 @@ def verdict_line(call_id: str, result: Result, own_error: bool = False) -> bytes
         line |= _failure(result.error)
     if own_error:
         line["own_error"] = True
+    if result._inbox:
+        line["inbox"] = result._inbox
     if result.published:
         line["publish"] = [publication_entry(p) for p in result.published]
     if result.reply:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from uuid import uuid4
 
+from ._commits import note_published
 from ._message import Publication, new_publication
 from ._protocol import publication_entry
 from ._requests import Answer, Request
@@ -67,4 +68,5 @@ def send_request(publication: Publication, seconds: float) -> Request:
 def confirmed_id(publication: Publication, answer: Answer) -> str:
     if answer.get("error"):
         raise PublishError(answer["error"], outcome_unknown=bool(answer.get("unknown")), message_id=publication.id)
+    note_published()
     return publication.id

@@ -21,7 +21,6 @@ class Records:
     def __init__(self) -> None:
         self.depth = 0  # open savepoints, apart from those that are older than this object
         self._depths: dict[Write, int] = {}
-        self._committing: list[Write] = []  # those of the last commit, until the next begin
 
     def add(self, record: Write) -> None:
         self._depths[record] = self.depth
@@ -30,22 +29,12 @@ class Records:
         """Reports whether the record was added since the last begin, and no rollback to a savepoint has removed it."""
         return record in self._depths
 
-    def note_error(self) -> None:
-        """Takes back the last commit's success, unless another transaction has begun.
-
-        SQLAlchemy's commit event comes before the COMMIT statement, so an error before the next begin is that of the
-        commit.
-        """
-        for record in self._committing:
-            record.is_committed = False
-
     def _begin(self, _: Any) -> None:
         self._depths.clear()
-        self._committing = []
 
-    def _commit(self, _: Any) -> None:
-        self._committing = list(self._depths)
-        for record in self._committing:
+    def _commit(self, *_: Any) -> None:
+        """Runs before the COMMIT statement. If that fails, the records may be committed all the same."""
+        for record in self._depths:
             record.committed()
 
     def _savepoint(self, *_: Any) -> None:
@@ -73,14 +62,9 @@ def records_of(connection: Any) -> Records:
         records = Records()
         event.listen(connection, "begin", records._begin)
         event.listen(connection, "commit", records._commit)
+        event.listen(connection, "commit_twophase", records._commit)
         event.listen(connection, "savepoint", records._savepoint)
         event.listen(connection, "release_savepoint", records._release_savepoint)
         event.listen(connection, "rollback_savepoint", records._rollback_savepoint)
         _by_connection[connection] = records
     return _by_connection[connection]
-
-
-def note_error(connection: Any) -> None:
-    """Passes on a failed statement to the connection's Records, if it has any."""
-    if connection in _by_connection:
-        _by_connection[connection].note_error()

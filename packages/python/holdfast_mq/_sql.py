@@ -15,7 +15,7 @@ from uuid import UUID
 from . import _clients, _django, _mysql, _sqlalchemy
 from ._body import encode
 from ._clients import Statement
-from ._commits import Write
+from ._commits import Record, Write
 from ._inbox_call import InboxCall
 from ._message import Message
 from ._outer_transaction import outer_transaction_of, run_async
@@ -43,7 +43,7 @@ class OutboxOptions(TypedDict, total=False):
     reply_to: str | None
 
 
-def once(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast") -> bool:
+def once(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast", done_at_commit: bool = False) -> bool:
     """Records a message, or an id, in the inbox, and returns True if it is new.
 
     transaction is a connection of Django or of a driver, or a session or connection of SQLAlchemy. With
@@ -52,35 +52,44 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
     consumer is the name under which the ids are kept. Give each queue its own name. If you take the id from the
     body, add the event's type to it. This function warns if one id comes from two queues, or with two types.
 
+    If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the message is
+    parked as possibly half done. Pass done_at_commit=True if the work after the commit may be skipped, or is also
+    done for a duplicate.
+
     It raises Outage if the database needs holdfast migrate.
     """
     message_id = _inbox_id(message)
     mysql = _clients.is_mysql(transaction)
     call = InboxCall(mysql, _checked_identifier(schema), consumer, message_id, place_of(message))
+    record = _new_record(schema, consumer, message, done_at_commit)
     if outer := outer_transaction_of(transaction):  # inside atomic_session, the insert bypasses the session
-        return outer.record(_record_write(schema, consumer, message), lambda connection: _insert(connection, mysql, call))
-    is_new = _insert(transaction, mysql, call)
+        is_new = outer.record(record, lambda connection: record.answer(_insert(connection, mysql, call)))
+        return record.report(outer.watched() if is_new else None)
+    watched = None
+    is_new = record.answer(_insert(transaction, mysql, call))
     # Django can hide a rollback, so it is checked after the commit that the record exists.
     if is_new and _clients.is_django(transaction):
         lookup = _clients.for_cursor(_find_record(mysql, schema, consumer, message_id))
-        _django.expect_commit(transaction, _record_write(schema, consumer, message), lookup)
+        _django.expect_commit(transaction, record, lookup)
+        watched = _django.watched(transaction)
     if is_new and _clients.is_sqlalchemy(transaction):
         # This only learns whether the record commits. _insert has already guarded the transaction.
-        _sqlalchemy.follow_record(_sqlalchemy.connection_of(transaction), _record_write(schema, consumer, message))
-    return is_new
+        watched = _sqlalchemy.follow_record(transaction, _sqlalchemy.connection_of(transaction), record)
+    return record.report(watched)
 
 
-async def once_async(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast") -> bool:
+async def once_async(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast", done_at_commit: bool = False) -> bool:
     """Like once, for asyncpg and the async classes of SQLAlchemy and psycopg."""
     message_id = _inbox_id(message)
     if outer := outer_transaction_of(transaction):  # inside atomic_session, whose code is not async
-        return await run_async(lambda: once(outer.session, consumer, message, schema=schema))
+        return await run_async(lambda: once(outer.session, consumer, message, schema=schema, done_at_commit=done_at_commit))
     mysql = await _clients.is_mysql_async(transaction)
     call = InboxCall(mysql, _checked_identifier(schema), consumer, message_id, place_of(message))
-    is_new = await _insert_async(transaction, call)
-    if is_new and _clients.is_sqlalchemy(transaction):
-        _sqlalchemy.follow_record(await _sqlalchemy.connection_of_async(transaction), _record_write(schema, consumer, message))
-    return is_new
+    record = _new_record(schema, consumer, message, done_at_commit)
+    watched = None
+    if record.answer(await _insert_async(transaction, call)) and _clients.is_sqlalchemy(transaction):
+        watched = _sqlalchemy.follow_record(transaction, await _sqlalchemy.connection_of_async(transaction), record)
+    return record.report(watched)
 
 
 def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: "Unpack[OutboxOptions]") -> str:
@@ -168,12 +177,8 @@ def _inbox_id(message: Message | str | bytes) -> Any:
     return id_text if isinstance(message_id, BYTES) else message_id
 
 
-def _record_write(schema: str, consumer: str, message: Message | str | bytes) -> Write:
-    """Returns the Write for a record. Making it registers it with the running handler's call, which thus learns
-    whether the record is committed.
-    """
-    name = (schema, consumer, as_key("the id", _inbox_id(message)))
-    return Write(name, message if isinstance(message, Message) else None, is_record=True)
+def _new_record(schema: str, consumer: str, message: Message | str | bytes, done_at_commit: bool) -> Record:
+    return Record((schema, consumer, as_key("the id", _inbox_id(message))), message, done_at_commit=done_at_commit)
 
 
 def _find_record(mysql: bool, schema: str, consumer: str, message_id: object) -> Statement:

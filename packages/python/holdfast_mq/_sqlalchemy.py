@@ -14,10 +14,11 @@ import inspect
 import sys
 from functools import cache
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
 from . import _mysql, _records
 from ._commits import ROLLED_BACK, Write
+from ._inbox_use import Transaction
 
 _watched_connections: WeakSet[Any] = WeakSet()  # connections whose commits go through _check_commit
 _used: WeakSet[Any] = WeakSet()  # transactions that have written to the inbox or the outbox
@@ -61,15 +62,30 @@ async def connection_of_async(transaction: Any) -> Any:
     return await connection if inspect.iscoroutine(connection) else connection
 
 
-def follow_record(connection: Any, record: Write) -> None:
-    """Follows a new row of the inbox, to learn whether it is committed.
+def follow_record(owner: Any, connection: Any, record: Write) -> Transaction | None:
+    """Follows a new row of the inbox, to learn whether it is committed. It returns the transaction of owner, which is
+    the program's session or connection, or None if a wrapper hides that.
 
     Call it after guard. Listeners run in the order in which they were added, and that of guard must see a commit
     first, since it may refuse it.
     """
     connection = getattr(connection, "sync_connection", connection)  # an async one has its events on this inner one
-    if hasattr(connection, "get_transaction"):  # false for None, or for a wrapper that hides the connection
-        _records.records_of(connection).add(record)
+    if not hasattr(connection, "get_transaction"):  # None, or a wrapper that hides the connection
+        return None
+    _records.records_of(connection).add(record)
+    # The session's own transaction counts, because a test's fixture may have one around it that never commits.
+    session = owner() if hasattr(owner, "session_factory") else owner  # a scoped_session gives its current one
+    session = getattr(session, "sync_session", session)
+    is_session = hasattr(session, "get_bind") and hasattr(session, "get_transaction")
+    return watched((session if is_session else connection).get_transaction())
+
+
+def watched(transaction: Any) -> Transaction | None:
+    """Describes a transaction of a session or a connection, without keeping that alive."""
+    if transaction is None:
+        return None
+    weak = ref(transaction)  # the same object for each call with this transaction
+    return Transaction(weak, lambda: bool(getattr(weak(), "is_active", False)))
 
 
 def guard(connection: Any) -> None:
@@ -115,7 +131,6 @@ def _note_error(context: Any) -> None:
     transaction = context.connection and context.connection.get_transaction()
     if transaction is not None:
         _had_error.add(transaction)
-        _records.note_error(context.connection)  # if it was the COMMIT, the inbox's rows are not committed after all
         if _mysql.ends_transaction(context.original_exception):
             _ended_by_mysql.add(transaction)
 

@@ -105,6 +105,7 @@ class Result:
     published: list[Publication] = field(default_factory=list)  # the messages that the handler has asked to publish
     reply: bytes = b""  # the answer to a request
     _reply_type: str = field(default="", repr=False)  # its content type
+    _inbox: dict[str, bool] = field(default_factory=dict, repr=False, compare=False)  # see _inbox_use.py
 
 
 def _word_of(error: BaseException) -> Word:

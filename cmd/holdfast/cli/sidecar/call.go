@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // call is one message on its way to a worker or a [Program], for the length of one call of the [Handler]. It may be
@@ -38,6 +39,9 @@ func (c *call) encode() {
 	}
 	req := newWorkerRequest(rand.Text(), c.message)
 	req.Redelivered = req.Redelivered || c.repeated || c.outages > 0
+	memo := handlercall.MemoOf(c.ctx)
+	memo.BeginRun()
+	req.RunAgain = memo.InboxUse().Has(handlercall.RunAgain)
 	req.Trace = traceOf(c.ctx)
 	c.id = req.ID
 	c.request = req.encode()

@@ -106,6 +106,7 @@ func (p *Program) deliver(resp *workerResponse) {
 // giveResult passes resp to the handler that waits for c. After a cancellation, the verdict done still counts, and any
 // other is replaced by the reason for the cancellation.
 func (c pendingCall) giveResult(resp *workerResponse) {
+	c.reportInboxUse(resp)
 	stillRuns := c.invocation.abandoned
 	wasCancelled := c.invocation.cancelled != nil
 	switch {

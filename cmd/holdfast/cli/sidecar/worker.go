@@ -123,7 +123,11 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		c.encode() // early, while the workers are still busy with other messages
 		select {
 		case w.queueFor(c) <- c:
-			switch result := <-c.result; {
+			result := <-c.result
+			if result.response != nil {
+				c.reportInboxUse(result.response)
+			}
+			switch {
 			case result.response != nil && result.response.reportsOutage() && c.outages < w.cfg.Processes:
 				// The worker says that a dependency is down. It may only have had a dead connection, and is now
 				// replaced. So may each other worker, so the call is repeated once for each before the outage counts.

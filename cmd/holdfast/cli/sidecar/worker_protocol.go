@@ -33,6 +33,7 @@ type workerResponse struct {
 	Exception    *workerException    `json:"exception"`
 	Publications []workerPublication `json:"publish"`
 	HTTP         *httpFailure        `json:"http"`
+	Inbox        inboxReport         `json:"inbox"`
 
 	// OwnError is set for a cancelled call if Exception is an error of the handler's own, and not just the cancellation.
 	OwnError bool `json:"own_error"`

@@ -34,6 +34,7 @@ type workerRequest struct {
 	AppID           string            `json:"app_id,omitempty"`
 	Timestamp       string            `json:"timestamp,omitempty"`
 	Tombstone       bool              `json:"tombstone,omitempty"`
+	RunAgain        bool              `json:"run_again,omitempty"` // the inbox must call it new, although it has a record
 	Partition       *int64            `json:"partition,omitempty"`
 	Offset          *int64            `json:"offset,omitempty"`
 	Trace           map[string]string `json:"trace,omitempty"`

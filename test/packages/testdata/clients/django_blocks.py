@@ -216,17 +216,19 @@ with transaction.atomic():  # as in a TestCase
     transaction.set_rollback(True)
 
 
-def fails_after_its_commit(order, message):
-    with billing(order, message):
-        pass
-    raise TimeoutError
+def publishes_in_and_after_its_block(order, message):
+    with billing(order, message), raises(RuntimeError, "add_to_outbox"):
+        message.publish("early", queue="receipts")
+    message.publish("late", queue="receipts")
 
 
 late_app = App()
-late_app.handler("orders")(fails_after_its_commit)
-with TestCase().assertLogs("holdfast_mq") as logs:
-    assert late_app.test("orders", 103).verdict == "retry"
-assert "once will skip its retry" in logs.output[0]
+late_app.handler("orders")(publishes_in_and_after_its_block)
+test_case = transaction.atomic()
+test_case._from_testcase = True  # as Django's TestCase marks its blocks, which never commit
+with test_case:
+    assert [each.body for each in late_app.test("orders", 103).published] == [b"late"]
+    transaction.set_rollback(True)
 
 
 def deadlock_before_the_first_write(refusal):

@@ -2,7 +2,7 @@
 
 import asyncio
 import unittest
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from itertools import count
 
 from clients import ON_MYSQL, url_for
@@ -286,15 +286,10 @@ class AtomicSession(Case):
                 pass
 
 
-class SkippedRetries(Case):
-    @contextmanager
-    def assert_warning(self, order, advice="with SQLAlchemy, in atomic_session"):
-        with self.assertLogs("holdfast_mq", "WARNING") as logs:
-            yield
-        (line,) = logs.output
-        self.assertRegex(line, f"message '{order}' of orders .* once will skip its retry.*: {advice}$")
+class InboxReports(Case):
+    """What the binary is told, so that it can park a retry that the failed call's own record would skip."""
 
-    def test_a_failure_after_the_commit_is_logged_and_not_parked(self):
+    def test_a_record_that_may_be_committed_is_new(self):
         def plain(order, message):
             with orm.Session(engine) as session:
                 once(session, "billing", message)
@@ -303,7 +298,7 @@ class SkippedRetries(Case):
 
         def with_a_bare_id(order, message):
             with orm.Session(engine) as session, session.begin():
-                once(session, "billing", str(order))
+                once(session, "billing", f"{order}/placed")
                 session.commit()
                 pay_and_announce(session, order)  # SQLAlchemy refuses it
 
@@ -313,17 +308,17 @@ class SkippedRetries(Case):
                 await session.commit()
                 fail_at_first(message)
 
-        def after_the_block(order, message):
-            with atomic_session(engine) as session:
-                once(session, "billing", message)
-            fail_at_first(message)
+        def unanswered_commit(order, message):
+            with engine.begin() as connection:
+                once(connection, "billing", message)
+                with suppress(Exception):
+                    connection.connection.cursor().execute("KILL connection_id()" if ON_MYSQL else "SELECT pg_terminate_backend(pg_backend_pid())")
 
-        for handle in plain, with_a_bare_id, awaited, after_the_block:
-            order = next(orders)
-            with self.subTest(handle), self.assert_warning(order):
-                self.assertEqual(deliver(handle, order).verdict, "retry")
+        for handle in plain, with_a_bare_id, awaited, unanswered_commit:
+            with self.subTest(handle):
+                self.assertEqual(deliver(handle, next(orders))._inbox, {"new": True, "whole_batch": True})
 
-    def test_nothing_is_logged_if_the_retry_will_run(self):
+    def test_a_rollback_is_seen(self):
         def rolled_back(order, message):
             with orm.Session(engine) as session:
                 once(session, "billing", message)
@@ -338,38 +333,31 @@ class SkippedRetries(Case):
                 savepoint.rollback()
             fail_at_first(message)
 
-        def failed_commit(order, message):
-            with engine.begin() as connection:
-                once(connection, "billing", message)
-                with suppress(Exception):
-                    connection.connection.cursor().execute("KILL connection_id()" if ON_MYSQL else "SELECT pg_terminate_backend(pg_backend_pid())")
-
-        for handle in rolled_back, rolled_back_to_a_savepoint, failed_commit:
-            order = next(orders)
-            with self.subTest(handle), self.assertNoLogs("holdfast_mq"):
-                self.assertEqual(deliver(handle, order).verdict, "retry")
-                self.assertEqual(stored(order)["records"], 0)
-
-    def test_a_batch_warns_only_of_a_message_that_has_failed(self):
-        def handle(_, messages):
-            with atomic_session(engine) as session:
-                once(session, "billing", messages[0])
-            return [TimeoutError() if messages[0].attempt == 1 else None]
-
-        with self.assertNoLogs("holdfast_mq"):
-            deliver(handle, next(orders), attempt=2, batch=2)
-        order = next(orders)
-        with self.assert_warning(order, "in a batch, give each message its own transaction or savepoint"):
-            deliver(handle, order, batch=2)
-
-    def test_a_discard_has_no_retry_to_skip(self):
-        def handle(order, message):
+        def in_atomic_session(order, message):
             with atomic_session(engine) as session:
                 once(session, "billing", message)
-            raise Discard
+                session.commit()
+                fail_at_first(message)
 
-        with self.assertNoLogs("holdfast_mq"):
-            self.assertEqual(deliver(handle, next(orders)).verdict, "discard")
+        for handle in rolled_back, rolled_back_to_a_savepoint, in_atomic_session:
+            with self.subTest(handle):
+                self.assertEqual(deliver(handle, next(orders))._inbox, {"rolled_back": True, "whole_batch": True})
+
+    def test_publishing_after_the_block_works_inside_a_fixtures_transaction(self):
+        with engine.connect() as connection, connection.begin() as fixture:
+            sessions = orm.sessionmaker(connection, join_transaction_mode="create_savepoint")
+            for block in sessions.begin, lambda: atomic_session(sessions):
+
+                def handle(order, message, block=block):
+                    with block() as session:
+                        once(session, "billing", message)
+                        with self.assertRaisesRegex(RuntimeError, "add_to_outbox"):
+                            message.publish("early", queue="receipts")
+                    message.publish("late", queue="receipts")
+
+                result = deliver(handle, next(orders))
+                self.assertEqual((result.error, [each.body for each in result.published]), (None, [b"late"]))
+            fixture.rollback()
 
 
 unittest.main()

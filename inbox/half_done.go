@@ -1,0 +1,38 @@
+package inbox
+
+// The caller of [Once] owns the transaction, so it can commit the record and then fail. Its retry would be skipped as a
+// duplicate. The consumer parks such a message as possibly half done, and this file gives it the facts for that.
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+// OnceOption is an option of [Once].
+type OnceOption uint8
+
+// DoneAtCommit says that the transaction has all the work that must not be lost. Use it if the handler goes on after
+// the commit on purpose, with work that may be skipped, or that it also does for a duplicate. If that work fails, a
+// retry that finds the duplicate is then done, and not parked as possibly half done.
+const DoneAtCommit OnceOption = 1
+
+// callMemo returns the memo to which a call of Once reports, or nil if it reports nothing. Inside another function of
+// the inbox, that one decides when the message is handled.
+func callMemo(ctx context.Context, options []OnceOption) *handlercall.Memo {
+	if ctx.Value(callKey{}) != nil || slices.Contains(options, DoneAtCommit) {
+		return nil
+	}
+	return handlercall.MemoOf(ctx)
+}
+
+// afterForgetting says what has become of the record of a failed function, given the result of removing it. If that has
+// failed, the function may have committed the transaction itself.
+func afterForgetting(err error) handlercall.InboxUse {
+	if err == nil || batching.IsAborted(err) {
+		return handlercall.RolledBack
+	}
+	return handlercall.Recorded
+}

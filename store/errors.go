@@ -44,6 +44,10 @@ var (
 	// ErrOtherMessage: [SetAsideTx.PutAside] has found a different message with the same message id. Nothing was
 	// written, and the transaction can go on.
 	ErrOtherMessage = errors.New("store: another message with this id is set aside")
+
+	// ErrOtherPlace: the inbox has a record of the id from another [InboxPlace], and nobody has declared whether the two do
+	// the same work. The stores' SQL has this text too, and the consumer recognises the error by it, in any language.
+	ErrOtherPlace = errors.New("the inbox has this id from another queue or type, so the message is kept")
 )
 
 type damaged struct{}

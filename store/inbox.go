@@ -17,7 +17,7 @@ type Handled struct {
 	// Replay is set if an operator had sent the message again after a failure. It is the id of that replay.
 	Replay string
 
-	// At is when it was first recorded, by the database's clock.
+	// At is when it was recorded, by the database's clock. It begins again, like Duplicates, when Later changes.
 	At time.Time
 
 	// Duplicates is how often the message came again.
@@ -27,7 +27,16 @@ type Handled struct {
 	// did not know it, or if it is not text of at most 1,024 bytes.
 	Queue string
 	Type  string
+
+	// Later has the places that have handled the id after the first one, as different work.
+	Later InboxPlaces
 }
+
+// Place returns where the first message came from.
+func (h Handled) Place() InboxPlace { return InboxPlace{Queue: h.Queue, Type: h.Type} }
+
+// Places returns all places that have handled the id, in that order.
+func (h Handled) Places() []InboxPlace { return append([]InboxPlace{h.Place()}, h.Later.List()...) }
 
 // Mark is a high-water mark: how far a consumer has progressed through the events of one aggregate. An aggregate is the
 // thing that a series of events is about, such as one order. With its mark, the consumer detects events that arrive out
@@ -46,13 +55,20 @@ type Mark struct {
 // InboxTx is the caller's transaction, for the inbox to write in.
 type InboxTx interface {
 	// RecordInbox records that h.Consumer has handled h.ID, and returns true. If there is a record already, it counts a
-	// duplicate there, and returns false and that record. If another transaction is recording the same message, it
+	// duplicate there, and returns false and that record, whatever its places are. If another transaction is recording the same message, it
 	// waits until that one ends.
 	RecordInbox(ctx context.Context, h Handled) (first bool, was Handled, err error)
 
 	// ForgetInbox removes the record of a message that was not applied, so that the message runs when it comes again. A
 	// missing record is not an error.
 	ForgetInbox(ctx context.Context, consumer, id string) error
+
+	// ComparePlaces reports whether p does the same work as one of the places of a record, by what was declared with
+	// [Inbox.DeclareWork]. If a declaration is missing for that, the error is [ErrOtherPlace], and names its commands.
+	ComparePlaces(ctx context.Context, record Handled, p InboxPlace) (same bool, err error)
+
+	// SetLaterPlaces replaces [Handled].Later of a record that RecordInbox has returned in this transaction.
+	SetLaterPlaces(ctx context.Context, consumer, id string, later InboxPlaces) error
 
 	// LockMark returns the mark of an aggregate, and whether there was one. It locks the
 	// mark until the transaction ends.
@@ -70,6 +86,9 @@ type Inbox interface {
 
 	// Handled returns the record of one message, or [ErrNotFound].
 	Handled(ctx context.Context, consumer, id string) (Handled, error)
+
+	// DeclareWork stores w. It replaces an earlier declaration of the same two places.
+	DeclareWork(ctx context.Context, w Work) error
 
 	// Mark returns the mark of one aggregate, or [ErrNotFound].
 	Mark(ctx context.Context, consumer, aggregate string) (Mark, error)

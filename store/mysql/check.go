@@ -21,7 +21,7 @@ import (
 var expectedSchema string
 
 // tables are those that Check compares with expectedSchema, without their prefix.
-var tables = []string{"outbox", "relays", "leases", "inbox", "marks", "set_aside"}
+var tables = []string{"outbox", "relays", "leases", "inbox", "inbox_work", "marks", "set_aside"}
 
 // Check implements [store.Outbox]. It checks the grants of a relay, and the tables that the user may read. It returns
 // [store.ErrFull] for a read-only server, and [store.ErrConfig] for one whose settings stop a relay.

@@ -98,12 +98,12 @@ func (t *Tx) record(ctx context.Context, records []store.Handled) (earlier []sto
 // clientFoundRows, an unchanged row would be reported like a new one. And a row that is newer than the transaction's
 // snapshot is visible to the query afterwards only if this transaction has changed it.
 func upsertRecords(ctx context.Context, c conn, records []store.Handled) (earlier []store.Handled, err error) {
-	const columns = `(consumer, id, replay, at, first_queue, first_type)`
+	const columns = `(consumer, id, replay, at, first_queue, first_type, later_places)` // the last makes older tables refuse it
 	var values []any
 	for _, h := range records {
 		values = append(values, h.Consumer, h.ID, store.Text(h.Replay), storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
 	}
-	affected, err := c.execCount(ctx, `INSERT INTO {inbox} `+columns+` VALUES `+commaList(`(?, ?, ?, UTC_TIMESTAMP(6), ?, ?)`, len(records))+
+	affected, err := c.execCount(ctx, `INSERT INTO {inbox} `+columns+` VALUES `+commaList(`(?, ?, ?, UTC_TIMESTAMP(6), ?, ?, NULL)`, len(records))+
 		` ON DUPLICATE KEY UPDATE duplicates = duplicates + 1`, values...)
 	if err != nil || affected == len(records) { // a new row counts 1 and a changed one 2, so all are new
 		return nil, err

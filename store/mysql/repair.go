@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
@@ -72,6 +73,8 @@ func (s *Store) missingProcedures(ctx context.Context, c conn, version int64) (m
 		case 0: // not an error of the server, but for example of the connection
 			return nil, err
 		case codeDoesNotExist:
+			// A later migration may have replaced the procedure. The earlier version would then keep that one out.
+			missing = slices.DeleteFunc(missing, func(earlier string) bool { return createProcedure.FindStringSubmatch(earlier)[1] == match[1] })
 			missing = append(missing, statement)
 		}
 	}

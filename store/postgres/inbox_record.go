@@ -80,7 +80,7 @@ const recordManySQL = `
 WITH given AS (
 	SELECT r ->> 0 AS consumer, r ->> 1 AS id, r ->> 2 AS replay, r ->> 3 AS first_queue, r ->> 4 AS first_type, n
 	FROM json_array_elements($1::text::json) WITH ORDINALITY AS e (r, n)
-), recorded (consumer, id, replay, duplicates, queue, type) AS (
+), recorded (consumer, id, replay, duplicates, queue, type, later) AS (
 	INSERT INTO {Inbox} AS i (consumer, id, replay, first_queue, first_type)
 	SELECT consumer, id, replay, first_queue, first_type FROM given ORDER BY consumer, id` +
 	orCountDuplicate + `consumer, id, replay, duplicates, ` + storesql.PlaceColumns + `

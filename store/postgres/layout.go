@@ -128,6 +128,6 @@ func (n tableNames) values() map[string]string {
 	return map[string]string{
 		"Schema": n.schema, "Prefix": n.prefix,
 		"Outbox": n.table("outbox"), "Relays": n.table("relays"), "Leases": n.table("leases"),
-		"Inbox": n.table("inbox"), "Marks": n.table("marks"), "Aside": n.table("set_aside"),
+		"Inbox": n.table("inbox"), "Work": n.table("inbox_work"), "Marks": n.table("marks"), "Aside": n.table("set_aside"),
 	}
 }

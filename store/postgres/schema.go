@@ -128,7 +128,7 @@ SELECT 'row security of ' || name, 'hides rows from this role', true FROM ours W
 // leaves out harmless additions by others, such as a non-unique index or a column with a default.
 func (s *Store) describe(ctx context.Context) ([]schema.Object, error) {
 	var tables []string
-	for _, name := range []string{"outbox", "relays", "leases", "inbox", "marks", "set_aside"} {
+	for _, name := range []string{"outbox", "relays", "leases", "inbox", "inbox_work", "marks", "set_aside"} {
 		tables = append(tables, s.prefix+name)
 	}
 	rows, err := s.pool.Query(ctx, describeSQL, s.schema, s.prefix, tables)

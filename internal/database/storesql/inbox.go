@@ -3,28 +3,57 @@ package storesql
 // The inbox has a record for each message that a consumer has handled. In this file, a record's "place" is where its
 // message came from: the queue and the message type.
 
-import "github.com/holdfast-mq/holdfast/store"
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/store"
+)
 
 // HandledColumns are the columns that [ScanHandled] reads.
 const HandledColumns = `consumer, id, replay, at, duplicates, ` + PlaceColumns
 
-// PlaceColumns selects the queue and the type, which are empty if the record has none.
-const PlaceColumns = `coalesce(first_queue, ''), coalesce(first_type, '')`
+// PlaceColumns selects the first queue, the first type and the later places, which are empty if the record has none.
+const PlaceColumns = `coalesce(first_queue, ''), coalesce(first_type, ''), coalesce(later_places, '')`
 
 // ScanHandled reads a record of the inbox.
 func ScanHandled(row Row) (h store.Handled, err error) {
-	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates, &h.Queue, &h.Type)
+	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates, &h.Queue, &h.Type, (*string)(&h.Later))
 	return h, err
 }
 
-// maxPlace is the width of the columns for the queue and the type on MySQL, in bytes.
-const maxPlace = 1024
-
-// PlaceValue returns a queue or a type as a parameter. A producer chooses the type, so a value that cannot be stored becomes
-// null, and does not fail the message.
+// PlaceValue returns a queue or a type as a parameter, which is null if it is unknown or cannot be stored.
 func PlaceValue(text string) any {
-	if text == "" || len(text) > maxPlace || !store.IsText(text) {
+	if (store.InboxPlace{Type: text}).Storable().Type == "" {
 		return nil
 	}
 	return text
+}
+
+// ComparisonValues returns the arguments of the SQL routine compare_places.
+func ComparisonValues(record store.Handled, p store.InboxPlace) []any {
+	return []any{record.Consumer, record.Queue, record.Type, string(record.Later), PlaceValue(p.Queue), PlaceValue(p.Type)}
+}
+
+// ReadComparison reads the answer of compare_places, which is one of two words, or else the text of an error.
+func ReadComparison(answer string) (same bool, err error) {
+	if answer == "same" || answer == "different" {
+		return answer == "same", nil
+	}
+	return false, fmt.Errorf("%w%s", store.ErrOtherPlace, strings.TrimPrefix(answer, store.ErrOtherPlace.Error()))
+}
+
+// WorkColumns are the columns of [WorkRows].
+const WorkColumns = `consumer, digest, queue, type, other_queue, other_type, same`
+
+// WorkRows returns the rows of a declaration. It has one for each direction, so that a lookup need not try both. For
+// all types of one queue, the two are equal.
+func WorkRows(w store.Work) (rows [][]any, err error) {
+	for _, pair := range [][2]store.InboxPlace{{w.One, w.Other}, {w.Other, w.One}} {
+		a, b := pair[0], pair[1]
+		digest := sha256.Sum256([]byte(store.InboxPlaces("").With(a).With(b))) // existing rows rely on it, so it must never change
+		rows = append(rows, []any{w.Consumer, fmt.Sprintf("%x", digest), a.Queue, a.Type, b.Queue, b.Type, w.Same})
+	}
+	return rows, w.Validate()
 }

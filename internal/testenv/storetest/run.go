@@ -48,6 +48,7 @@ func topics() []topic {
 		{"rearm", rearmCases},
 		{"prune", pruneCases},
 		{"inbox", inboxCases},
+		{"inbox_work", inboxWorkCases},
 		{"mark", markCases},
 		{"setaside", asideCases},
 		{"isolation", isolationCases},

@@ -37,7 +37,7 @@ var errNoInbox = errors.New("in must not be nil")
 // call After for the same message.
 //
 // If fn returns an error, After returns it unchanged and records nothing. fn must use
-// the context that it receives. Ids work as in [Once].
+// the context that it receives. Ids, and one id from two places, work as in [Once].
 func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(context.Context) error) (Result, error) {
 	if err := errors.Join(checkKey(consumer, id), require(in != nil, errNoInbox), require(fn != nil, errNoFn)); err != nil {
 		return Result{}, err
@@ -49,13 +49,12 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 	defer release()
 	defer endEvent(ctx) // a message may have several events, and SetAside undoes the order checks of the last one only
 	handled := newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
-	earlier, err := in.Handled(ctx, consumer, id.Message)
-	switch {
-	case err == nil:
-		warnIfOriginsDiffer(ctx, earlier, handled)
+	earlier, duplicate, err := findDuplicate(ctx, in, handled)
+	if err != nil {
+		return Result{}, recordingError(handled, err)
+	}
+	if duplicate {
 		return Result{Outcome: Duplicate, Earlier: countDuplicate(ctx, in, handled, earlier)}, nil
-	case !errors.Is(err, store.ErrNotFound):
-		return Result{}, outageIfUnmigrated(fmt.Errorf("inbox: %s: looking for %s: %w", consumer, id.Message, err))
 	}
 	inner, call, end := beginCall(ctx, messageKey{consumer, id.Message})
 	defer end()
@@ -68,13 +67,35 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 	return recordApplied(ctx, in, handled)
 }
 
+// findDuplicate reports whether the message is a duplicate of the record earlier. It writes nothing.
+func findDuplicate(ctx context.Context, in store.Inbox, handled store.Handled) (earlier store.Handled, duplicate bool, err error) {
+	earlier, err = in.Handled(ctx, handled.Consumer, handled.ID)
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return earlier, false, nil
+	case err != nil, hasPlaceOf(earlier, handled):
+		return earlier, err == nil, err
+	}
+	err = in.WithInbox(ctx, func(tx store.InboxTx) (err error) {
+		duplicate, err = tx.ComparePlaces(ctx, earlier, handled.Place())
+		return err
+	})
+	return earlier, duplicate, err
+}
+
 // countDuplicate adds one to the duplicates of the earlier record, and returns the updated record. If that fails, it
 // returns the earlier record: the message is a duplicate all the same.
 func countDuplicate(ctx context.Context, in store.Inbox, handled, earlier store.Handled) store.Handled {
-	if first, updated, err := record(ctx, in, handled); err == nil && !first {
-		return updated
+	var first bool
+	var updated store.Handled
+	err := in.WithInbox(ctx, func(tx store.InboxTx) (err error) {
+		first, updated, err = tx.RecordInbox(ctx, handled)
+		return err
+	})
+	if err != nil || first {
+		return earlier
 	}
-	return earlier
+	return updated
 }
 
 // recordApplied records a message whose effect has happened. It does so even if ctx has ended, because without the
@@ -82,25 +103,22 @@ func countDuplicate(ctx context.Context, in store.Inbox, handled, earlier store.
 func recordApplied(ctx context.Context, in store.Inbox, handled store.Handled) (Result, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
-	first, earlier, err := record(ctx, in, handled)
+	var first bool
+	var earlier store.Handled
+	err := in.WithInbox(ctx, func(tx store.InboxTx) (err error) {
+		first, earlier, err = recordMessage(ctx, tx, &handled)
+		if errors.Is(err, store.ErrOtherPlace) { // the other place came while fn ran, and a held message could only run again
+			return addPlace(ctx, tx, &handled, earlier)
+		}
+		return err
+	})
 	switch {
 	case err != nil:
 		return Result{}, fmt.Errorf("inbox: %s: %s was applied and could not be recorded, so it will be applied again: %w",
 			handled.Consumer, handled.ID, err)
 	case !first:
-		warnIfOriginsDiffer(ctx, earlier, handled)
 		return Result{Outcome: Overlapped, Earlier: earlier}, nil
 	default:
 		return Result{Outcome: Applied}, nil
 	}
-}
-
-// record writes handled in a transaction of its own. If the message has a record already, it counts a duplicate there
-// and returns that record.
-func record(ctx context.Context, in store.Inbox, handled store.Handled) (first bool, earlier store.Handled, err error) {
-	err = in.WithInbox(ctx, func(tx store.InboxTx) (err error) {
-		first, earlier, err = tx.RecordInbox(ctx, handled)
-		return err
-	})
-	return first, earlier, err
 }

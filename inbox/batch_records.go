@@ -7,6 +7,8 @@ package inbox
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -38,64 +40,60 @@ func splitRepeatedIDs(items []batchItem) (distinct, repeated []batchItem) {
 	return distinct, repeated
 }
 
-// recordBatch records messages with distinct ids, and returns those that are not duplicates.
+// recordBatch records messages with distinct ids, and returns those that are not duplicates. If some ids have come from
+// another place, the error is a [batching.RolledBack] that lists all of those messages.
 func recordBatch(ctx context.Context, tx store.InboxTx, items []batchItem) (fresh []batchItem, err error) {
+	stored, err := recordAll(ctx, tx, items)
+	if err != nil {
+		return nil, outageIfUnmigrated(fmt.Errorf("inbox: %s: recording a batch: %w", items[0].record.Consumer, err))
+	}
+	fresh = make([]batchItem, 0, len(items))
+	var kept batching.RolledBack
+	for i, item := range items {
+		first := stored[i].Duplicates == 0
+		if !first {
+			first, err = addIfDifferentWork(ctx, tx, &item.record, stored[i])
+			if errors.Is(err, store.ErrOtherPlace) {
+				kept = append(kept, batching.Failure{Message: item.message, Err: recordingError(item.record, err)})
+			} else if err != nil {
+				return nil, recordingError(item.record, err)
+			}
+		}
+		if first {
+			fresh = append(fresh, item)
+		}
+	}
+	if len(kept) > 0 {
+		return nil, kept
+	}
+	return fresh, nil
+}
+
+// recordAll writes the records in the fastest way that tx offers, and returns them as a [batchRecorder] does.
+func recordAll(ctx context.Context, tx store.InboxTx, items []batchItem) (stored []store.Handled, err error) {
 	records := make([]store.Handled, len(items))
 	for i, item := range items {
 		records[i] = item.record
 	}
-	isFirst, err := recordAll(ctx, tx, records)
-	fresh = make([]batchItem, 0, len(isFirst))
-	for i := range isFirst {
-		if isFirst[i] {
-			fresh = append(fresh, items[i])
-		}
-	}
-	return fresh, err
-}
-
-// recordAll writes the records in the fastest way that tx offers. first[i] is true if records[i] was new. It warns of
-// duplicates that came from another queue or with another type, since those may be different messages that share an id.
-func recordAll(ctx context.Context, tx store.InboxTx, records []store.Handled) (first []bool, err error) {
 	if recorder, ok := tx.(batchRecorder); ok {
-		return recordTogether(ctx, recorder, records)
+		return recorder.RecordInboxMany(ctx, records)
 	}
-	for _, record := range records {
-		isFirst, was, err := tx.RecordInbox(ctx, record)
-		if err != nil {
+	for i, record := range records {
+		if _, records[i], err = tx.RecordInbox(ctx, record); err != nil {
 			return nil, err
 		}
-		if !isFirst {
-			warnIfOriginsDiffer(ctx, was, record)
-		}
-		first = append(first, isFirst)
 	}
-	return first, nil
-}
-
-func recordTogether(ctx context.Context, tx batchRecorder, records []store.Handled) (first []bool, err error) {
-	stored, err := tx.RecordInboxMany(ctx, records)
-	if err != nil {
-		return nil, err
-	}
-	for i, was := range stored {
-		isFirst := was.Duplicates == 0
-		if !isFirst {
-			warnIfOriginsDiffer(ctx, was, records[i])
-		}
-		first = append(first, isFirst)
-	}
-	return first, nil
+	return records, nil
 }
 
 // batchScope is one call of a Batch's Each or All. Its context carries it. That function may call [Once], and may check
 // the order of the message's events with [Latest] or [Sequence]. Those two move a high-water mark if an event is in
 // order.
 type batchScope struct {
-	recorded    []messageKey // the call's messages, which the Batch has just recorded
-	takenByOnce sync.Map     // those of them for which Once was called
-	usedOnce    atomic.Bool  // Once was called for any of them
-	outOfOrder  atomic.Bool  // Latest or Sequence has found an event stale, or too early
+	recorded    []batchItem // the call's messages, which the Batch has just recorded
+	takenByOnce sync.Map    // those of them for which Once was called
+	usedOnce    atomic.Bool // Once was called for any of them
+	outOfOrder  atomic.Bool // Latest or Sequence has found an event stale, or too early
 }
 
 type batchScopeKey struct{}
@@ -113,7 +111,7 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 		keys[i] = messageKey{item.record.Consumer, item.record.ID}
 		memo.JoinBatch(item.message) // if an operator has replayed it, the broker must not deduplicate what fn publishes
 	}
-	scope := &batchScope{recorded: keys}
+	scope := &batchScope{recorded: items}
 	ctx, call, end := beginCall(ctx, keys...) // SetAside finds call, and sets its flag aside
 	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1} // the inbox's functions note here what they do for fn
@@ -133,7 +131,7 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 	case log.Shared: // several messages, of which an unknown one may need its record removed
 		return batching.ErrRunAgain
 	case aside, !log.MovedMark.Load() && !scope.usedOnce.Load(): // set aside, or out of order and without any effect
-		return tx.ForgetInbox(ctx, record.Consumer, record.ID)
+		return forget(ctx, tx, record)
 	default:
 		// One of the message's events was out of order, but fn has moved a high-water mark or called Once. So the message
 		// has had an effect, and keeps its record.
@@ -142,16 +140,20 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 }
 
 // takeBatchRecord is for a [Once] inside a Batch, which must not mistake the Batch's own record of the message for a
-// duplicate. It reports whether the Batch has just made that record. It returns true only once for each message,
-// because a second Once for it is a real duplicate.
-func takeBatchRecord(ctx context.Context, key messageKey) bool {
+// duplicate. If the Batch has just made that record, it returns it. It does so only once for each message, because a
+// second Once for it is a real duplicate.
+func takeBatchRecord(ctx context.Context, key messageKey) (record store.Handled, found bool) {
 	scope, ok := ctx.Value(batchScopeKey{}).(*batchScope)
-	if !ok || !slices.Contains(scope.recorded, key) {
-		return false
+	if !ok {
+		return record, false
+	}
+	i := slices.IndexFunc(scope.recorded, func(item batchItem) bool { return key == messageKey{item.record.Consumer, item.record.ID} })
+	if i < 0 {
+		return record, false
 	}
 	scope.usedOnce.Store(true)
 	_, taken := scope.takenByOnce.LoadOrStore(key, nil)
-	return !taken
+	return scope.recorded[i].record, !taken
 }
 
 // noteOutOfOrder tells the surrounding Batch, if there is one, that an event was not in order.

@@ -88,6 +88,12 @@ func (x *tx) ForgetInbox(_ context.Context, consumer, id string) error {
 	return nil
 }
 
+func (x *tx) ComparePlaces(context.Context, store.Handled, store.InboxPlace) (bool, error) {
+	return false, store.ErrOtherPlace
+}
+
+func (x *tx) SetLaterPlaces(context.Context, string, string, store.InboxPlaces) error { return nil }
+
 func (x *tx) LockMark(_ context.Context, consumer, aggregate string) (store.Mark, bool, error) {
 	m, ok := x.fakeStore.marks[key{consumer, aggregate}]
 	return m, ok, x.down

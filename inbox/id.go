@@ -29,7 +29,7 @@ const (
 type ID struct {
 	// Message is the message id from the producer. It is the same on every delivery and
 	// every copy, and has 1 to [MaxID] bytes. For a consumer, two messages with the
-	// same id are one message.
+	// same id, queue and type are one message.
 	Message string
 
 	// Replay is the id of the operator's replay that has brought the message, if there
@@ -37,9 +37,8 @@ type ID struct {
 	// It does not affect whether the message is a duplicate.
 	Replay string
 
-	// Queue and Type say where the message came from. They do not affect whether it is a duplicate. But the inbox warns
-	// if a duplicate's differ from those of its record, since two different messages may then share an id. If both are
-	// empty, they are those of the message that the handler has received.
+	// Queue and Type say where the message came from. If they differ from those of the id's record, the message is held:
+	// see [Once]. If both are empty, they are those of the message that the handler has received.
 	Queue string
 	Type  string
 }

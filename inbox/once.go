@@ -40,9 +40,9 @@ var (
 // message as possibly half done. [DoneAtCommit] turns that off. ctx must come from the handler's context, and fn must use
 // the one that it receives, through which [SetAside] finds this call.
 //
-// Give each queue its own consumer name, or a message is skipped when another queue has had one with the same id. If a
-// duplicate comes from another queue than the first message did, or has another type, [log/slog.Default] gets one
-// warning for that pair of queues or types.
+// If the id's record has another queue or type, fn does not run, and the error is a [holdfast.Hold] that wraps
+// [store.ErrOtherPlace]. It names the commands that declare whether the two do the same work. After one of them, the
+// message is a duplicate, or it runs.
 //
 // A message without an id is refused with [store.ErrConfig], and the consumer parks it for a person. If the tables
 // need holdfast migrate, the error wraps [store.ErrSchema], and the consumer treats it as an outage: fn has not run, and
@@ -54,21 +54,21 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 	defer endEvent(ctx) // a message may have several events, and SetAside undoes the order checks of the last one only
 	key := messageKey{consumer, id.Message}
 	memo := callMemo(ctx, options)
-	if !takeBatchRecord(ctx, key) { // a surrounding Batch may have written the record already
-		handled := newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
-		first, earlier, err := tx.RecordInbox(ctx, handled)
+	handled, recorded := takeBatchRecord(ctx, key) // a surrounding Batch may have written the record already
+	if !recorded {
+		handled = newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
+		first, earlier, err := recordMessage(ctx, tx, &handled)
 		if err != nil {
-			return Result{}, outageIfUnmigrated(fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err))
+			return Result{}, recordingError(handled, err)
 		}
 		if !first && !memo.InboxUse().Has(handlercall.RunAgain) {
 			memo.AddInboxUse(handlercall.Duplicate)
-			warnIfOriginsDiffer(ctx, earlier, handled)
 			return Result{Outcome: Duplicate, Earlier: earlier}, nil
 		}
 	}
 	ctx, call, end := beginCall(ctx, key)
 	defer end()
-	if err := applyOrUndo(ctx, tx, key, memo, fn); err != nil {
+	if err := applyOrUndo(ctx, tx, handled, memo, fn); err != nil {
 		return Result{}, err
 	}
 	if !call.aside.Load() { // SetAside sets it, if fn calls that
@@ -77,7 +77,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 		return Result{Outcome: Applied}, nil
 	}
 	// fn has put the message off with SetAside. With a record, it would be a duplicate when it comes back.
-	if err := tx.ForgetInbox(ctx, consumer, id.Message); err != nil {
+	if err := forget(ctx, tx, handled); err != nil {
 		return Result{}, fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, id.Message, err)
 	}
 	memo.AddInboxUse(handlercall.RolledBack)
@@ -87,7 +87,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 // applyOrUndo runs fn. If fn fails or panics, it removes the record and moves the event's marks back, so that the next
 // delivery does not look handled. It ignores errors of this cleanup: they mean that the transaction cannot commit
 // anyway.
-func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, memo *handlercall.Memo, fn func(context.Context) error) error {
+func applyOrUndo(ctx context.Context, tx store.InboxTx, handled store.Handled, memo *handlercall.Memo, fn func(context.Context) error) error {
 	applied := false
 	defer func() {
 		if applied {
@@ -95,11 +95,11 @@ func applyOrUndo(ctx context.Context, tx store.InboxTx, key messageKey, memo *ha
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 		defer cancel()
-		err := tx.ForgetInbox(ctx, key.consumer, key.id)
+		err := forget(ctx, tx, handled)
 		memo.AddInboxUse(afterForgetting(err))
 		if err == nil {
 			// openEvent returns the undo log of the event that has not ended yet, if there is one.
-			_ = openEvent(ctx).undoAll(ctx, tx, key.consumer)
+			_ = openEvent(ctx).undoAll(ctx, tx, handled.Consumer)
 		}
 	}()
 	// A message that fn marks as failed must lose its record too.

@@ -1,81 +1,69 @@
 package inbox
 
-import (
-	"cmp"
-	"context"
-	"log/slog"
-	"sync"
+// The inbox records each handled message under a consumer name and the message's id. Two handlers that share both would
+// take each other's messages for duplicates, and lose their work. So a record also notes its message's place: the queue
+// and the type. A renamed queue looks just the same, so a message from another place is neither skipped nor run. It is
+// held until a person has declared whether the two places do the same work ([store.Work]).
+//
+// Different work adds its place to the id's one record, whose lock keeps all deliveries of that id apart.
 
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// The inbox records each handled message under a consumer name and the message's id. Two handlers that share both take
-// each other's messages for duplicates, and silently lose their work. So a record also notes its message's origin: the
-// queue and the type. A duplicate from another origin suggests that mistake. But a renamed queue looks just the same,
-// so the inbox only warns.
-
-const twoOriginsAdvice = "If you have renamed a queue or a type, or if both are one event, keep the name and the ids that you give the inbox: " +
-	"new ones forget the old records, so messages could take effect twice. Otherwise work is being lost. " +
-	"Change only the handler that you added last, whichever of the two that is. " +
-	"Once its queue is empty and nothing of it is parked, give it its own inbox name, or put the type into its id."
-
-// originPair is two queues, or else two types, that have had the same id. They are sorted, because either may come first.
-type originPair struct {
-	consumer  string
-	areTypes  bool
-	low, high string
+// recordMessage records a message in tx, and returns true unless it is a duplicate of earlier. It sets handled.Later,
+// which [forget] needs.
+func recordMessage(ctx context.Context, tx store.InboxTx, handled *store.Handled) (first bool, earlier store.Handled, err error) {
+	first, earlier, err = tx.RecordInbox(ctx, *handled)
+	if err == nil && !first {
+		first, err = addIfDifferentWork(ctx, tx, handled, earlier)
+	}
+	if !first && earlier.Later != "" { // a person may run a duplicate again, and forget must then leave all these places
+		handled.Later = earlier.Later.With(handled.Place())
+	}
+	return first, earlier, err
 }
 
-// maxTypePairs bounds the warnings about types, and the memory for them. There may be any number of types: a routing
-// key replaces a missing type, and may contain an order's number.
-const maxTypePairs = 100
-
-// warned has the pairs that this process has warned of.
-var warned = struct {
-	sync.Mutex
-	pairs     map[originPair]bool
-	typePairs int
-}{pairs: map[originPair]bool{}}
-
-// warnIfOriginsDiffer logs a warning if a duplicate has another queue or type than the record of the first message.
-func warnIfOriginsDiffer(ctx context.Context, first, duplicate store.Handled) {
-	pair, differ := pairOf(first, duplicate)
-	if !differ || !admitWarning(pair) {
-		return
+// addIfDifferentWork is for a message whose id has the record earlier. Unless the message is a duplicate, it adds its
+// place to that record.
+func addIfDifferentWork(ctx context.Context, tx store.InboxTx, handled *store.Handled, earlier store.Handled) (added bool, err error) {
+	if hasPlaceOf(earlier, *handled) {
+		return false, nil
 	}
-	// The origins are sorted, because the order of arrival does not say which handler to change.
-	one, other := first, duplicate
-	if cmp.Or(cmp.Compare(one.Queue, other.Queue), cmp.Compare(one.Type, other.Type)) > 0 {
-		one, other = other, one
+	if same, err := tx.ComparePlaces(ctx, earlier, handled.Place()); same || err != nil {
+		return false, err
 	}
-	slog.WarnContext(ctx, "holdfast: one id has come from two places, and the inbox handles it only once", "consumer", duplicate.Consumer,
-		"queue", one.Queue, "type", one.Type, "other_queue", other.Queue, "other_type", other.Type, "advice", twoOriginsAdvice)
+	return true, addPlace(ctx, tx, handled, earlier)
 }
 
-// pairOf returns the queues of a and b if those differ, and otherwise their types.
-func pairOf(a, b store.Handled) (pair originPair, differ bool) {
-	if knownToDiffer(a.Queue, b.Queue) {
-		return originPair{consumer: b.Consumer, low: min(a.Queue, b.Queue), high: max(a.Queue, b.Queue)}, true
-	}
-	types := originPair{consumer: b.Consumer, areTypes: true, low: min(a.Type, b.Type), high: max(a.Type, b.Type)}
-	return types, knownToDiffer(a.Type, b.Type)
+// hasPlaceOf recognises a plain duplicate, without asking the database.
+func hasPlaceOf(earlier, handled store.Handled) bool {
+	return slices.ContainsFunc(earlier.Places(), handled.Place().Storable().Matches)
 }
 
-// knownToDiffer reports whether a and b are both known, and differ. The records of older programs have neither a queue
-// nor a type.
-func knownToDiffer(a, b string) bool { return a != "" && b != "" && a != b }
+func addPlace(ctx context.Context, tx store.InboxTx, handled *store.Handled, earlier store.Handled) error {
+	handled.Later = earlier.Later.With(handled.Place().Storable())
+	return tx.SetLaterPlaces(ctx, handled.Consumer, handled.ID, handled.Later)
+}
 
-// admitWarning reports whether to warn of pair, and remembers it. It returns true at most once for each pair.
-func admitWarning(pair originPair) bool {
-	warned.Lock()
-	defer warned.Unlock()
-	isFull := pair.areTypes && warned.typePairs >= maxTypePairs
-	if isFull || warned.pairs[pair] {
-		return false
+// forget takes back what tx has recorded of a message, and leaves the record of other places. It may be called twice.
+func forget(ctx context.Context, tx store.InboxTx, handled store.Handled) error {
+	if handled.Later == "" {
+		return tx.ForgetInbox(ctx, handled.Consumer, handled.ID)
 	}
-	warned.pairs[pair] = true
-	if pair.areTypes {
-		warned.typePairs++
+	return tx.SetLaterPlaces(ctx, handled.Consumer, handled.ID, handled.Later.WithoutLast())
+}
+
+// recordingError returns the verdict on a message that could not be looked up or recorded.
+func recordingError(handled store.Handled, err error) error {
+	if errors.Is(err, store.ErrOtherPlace) {
+		return holdfast.Hold(err) // without the id, because the commands in its text settle all ids
 	}
-	return true
+	return outageIfUnmigrated(fmt.Errorf("inbox: %s: recording %s: %w", handled.Consumer, handled.ID, err))
 }

@@ -3,12 +3,7 @@ package inbox
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"log"
-	"log/slog"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -20,74 +15,32 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// placeWarnings collects the inbox's warnings of two places, each as "queue type, queue type".
-type placeWarnings struct {
-	mu    sync.Mutex
-	pairs []string
-}
-
-func watchPlaceWarnings(t *testing.T) *placeWarnings {
-	w := &placeWarnings{}
-	before := slog.Default()
-	slog.SetDefault(slog.New(slog.NewJSONHandler(w, nil)))
-	t.Cleanup(func() {
-		slog.SetDefault(before)
-		log.SetOutput(os.Stderr)
-	})
-	return w
-}
-
-func (w *placeWarnings) Write(line []byte) (int, error) {
-	var entry map[string]any
-	err := json.Unmarshal(line, &entry)
-	if entry["level"] == "WARN" && strings.Contains(fmt.Sprint(entry["msg"]), "two places") {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.pairs = append(w.pairs, fmt.Sprintf("%v %v, %v %v", entry["queue"], entry["type"], entry["other_queue"], entry["other_type"]))
-	}
-	return len(line), err
-}
-
-// want compares the warnings since its last call.
-func (w *placeWarnings) want(t *testing.T, when string, pairs ...string) {
-	t.Helper()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !slices.Equal(w.pairs, pairs) {
-		t.Errorf("%s: warned of %q, want %q", when, w.pairs, pairs)
-	}
-	w.pairs = nil
-}
-
-// entryPoints returns each way to the inbox, under a name that this process has not warned of. Each counts its effects.
+// entryPoints returns each way to the inbox, by its name in the inbox. Each counts its effects.
 func (s *service) entryPoints(effects *int) map[string]holdfast.Handler {
-	name := rand.Text()
 	apply := func(context.Context) error { *effects++; return nil }
-	inTx := func(ctx context.Context, fn func(transaction, store.InboxTx) error) error {
-		return s.in(ctx, func(tx transaction) error { return fn(tx, tx.storeTx) })
-	}
 	inWrapper := func(ctx context.Context, fn func(transaction, store.InboxTx) error) error {
 		return s.in(ctx, func(tx transaction) error { return fn(tx, tx) })
 	}
 	each := func(ctx context.Context, _ transaction, _ *holdfast.Message) error { return apply(ctx) }
 	ownID := func(m *holdfast.Message) inbox.ID { return inbox.ID{Message: m.ID} }
 	return map[string]holdfast.Handler{
-		"Handle":                 inbox.Handle(name+"handle", inTx, func(ctx context.Context, _ transaction, _ int, _ *holdfast.Message) error { return apply(ctx) }),
-		"Batch with its own id":  inbox.Batch[transaction]{Consumer: name + "batch", Transaction: inTx, Each: each, ID: ownID}.HandleOne,
-		"Batch with its wrapper": inbox.Batch[transaction]{Consumer: name + "wrapper", Transaction: inWrapper, Each: each}.HandleOne,
+		"Handle":                 inbox.Handle("Handle", s.inTx, func(ctx context.Context, _ transaction, _ int, _ *holdfast.Message) error { return apply(ctx) }),
+		"Batch with its own id":  inbox.Batch[transaction]{Consumer: "Batch with its own id", Transaction: s.inTx, Each: each, ID: ownID}.HandleOne,
+		"Batch with its wrapper": inbox.Batch[transaction]{Consumer: "Batch with its wrapper", Transaction: inWrapper, Each: each}.HandleOne,
 		"Once": func(ctx context.Context, m *holdfast.Message) error {
 			return s.in(ctx, func(tx transaction) error {
-				_, err := inbox.Once(ctx, tx, name+"once", inbox.Of(m), apply)
+				_, err := inbox.Once(ctx, tx, "Once", inbox.Of(m), apply)
 				return err
 			})
 		},
 		"After": func(ctx context.Context, m *holdfast.Message) error {
-			_, err := inbox.After(ctx, s, name+"after", inbox.Of(m), apply)
+			_, err := inbox.After(ctx, s, "After", inbox.Of(m), apply)
 			return err
 		},
 	}
@@ -97,67 +50,185 @@ func messageFrom(id, queue, kind, key string) *holdfast.Message {
 	return &holdfast.Message{ID: id, Type: kind, Body: []byte("1"), Origin: holdfast.Origin{Queue: queue, Key: key}}
 }
 
-func TestOnce_warns_once_of_one_id_from_two_places(t *testing.T) {
+// declare declares whether two queues do the same work.
+func (s *service) declare(t *testing.T, consumer, one, other string, same bool) {
+	t.Helper()
+	if err := s.DeclareWork(t.Context(), store.Work{Consumer: consumer, One: store.InboxPlace{Queue: one}, Other: store.InboxPlace{Queue: other}, Same: same}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (s *service) inTx(ctx context.Context, fn func(transaction, store.InboxTx) error) error {
+	return s.in(ctx, func(tx transaction) error { return fn(tx, tx.storeTx) })
+}
+
+func TestOnce_keeps_one_id_from_two_places_until_their_work_is_declared(t *testing.T) {
+	const runs, skipped, kept = "runs", "is skipped", "is kept"
 	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
-		warnings := watchPlaceWarnings(t)
 		var effects int
 		for name, handle := range s.entryPoints(&effects) {
-			for _, step := range []struct {
-				what     string
-				message  *holdfast.Message
-				effects  int
-				warnings []string
-			}{
-				{"a new message", messageFrom("1", "orders", "paid", "eu"), 1, nil},
-				{"its duplicate, under another key", messageFrom("1", "orders", "paid", "us"), 0, nil},
-				{"a duplicate from nowhere", messageFrom("1", "", "", ""), 0, nil},
-				{"a duplicate sent straight to the queue", messageFrom("1", "orders", "", "orders"), 0, nil},
-				{"a second queue", messageFrom("1", "mail", "paid", ""), 0, []string{"mail paid, orders paid"}},
-				{"another message", messageFrom("2", "mail", "sent", ""), 1, nil},
-				{"the same queues, the other way round", messageFrom("2", "orders", "sent", ""), 0, nil},
-				{"a second type", messageFrom("1", "orders", "zurück'\"", ""), 0, []string{"orders paid, orders zurück'\""}},
-				{"that type again", messageFrom("1", "orders", "zurück'\"", ""), 0, nil},
-				{"a key instead of a type", messageFrom("1", "orders", "", "shipped"), 0, []string{"orders paid, orders shipped"}},
-				{"a record without a place", messageFrom("3", "", "", ""), 1, nil},
-				{"its duplicate", messageFrom("3", "audit", "paid", ""), 0, nil},
-				{"a type that is not text", messageFrom("4", "orders", "\xff\x00", ""), 1, nil},
-				{"a type that is too long", messageFrom("5", "orders", strings.Repeat("x", 1025), ""), 1, nil},
-				{"its duplicate", messageFrom("5", "orders", strings.Repeat("x", 1025), ""), 0, nil},
-			} {
+			step := func(what string, m *holdfast.Message, want string) {
+				t.Helper()
 				effects = 0
-				if err := handle(t.Context(), step.message); err != nil || effects != step.effects {
-					t.Errorf("%s, %s: %d effects, %v", name, step.what, effects, err)
+				err := handle(t.Context(), m)
+				if effects == 1 != (want == runs) || errors.Is(err, store.ErrOtherPlace) != (want == kept) || (err != nil) != (want == kept) {
+					t.Errorf("%s: %s has %d effects and the error %v, want that it %s", name, what, effects, err, want)
 				}
-				warnings.want(t, name+", "+step.what, step.warnings...)
 			}
+			step("a new message", messageFrom("1", "orders", "paid", "eu"), runs)
+			step("its duplicate, under another key", messageFrom("1", "orders", "paid", "us"), skipped)
+			step("a duplicate from nowhere", messageFrom("1", "", "", ""), skipped)
+			step("a duplicate sent straight to the queue", messageFrom("1", "orders", "", "orders"), skipped)
+			step("a second type", messageFrom("1", "orders", "zurück'\"", ""), kept)
+			step("a key instead of a type", messageFrom("1", "orders", "", "shipped"), kept)
+			step("a record without a place", messageFrom("3", "", "", ""), runs)
+			step("its duplicate", messageFrom("3", "audit", "paid", ""), skipped)
+			step("a type that is not text", messageFrom("4", "orders", "\xff\x00", ""), runs)
+			step("a type that is too long", messageFrom("5", "orders", strings.Repeat("x", 1025), ""), runs)
+			step("its duplicate", messageFrom("5", "orders", strings.Repeat("y", 1025), ""), skipped)
+
+			step("a message that the second queue gets first", messageFrom("2", "mail", "paid", ""), runs)
+			late := []*holdfast.Message{messageFrom("1", "mail", "paid", ""), messageFrom("2", "orders", "paid", "")}
+			for _, want := range []string{kept, kept, runs, skipped} {
+				if want == runs {
+					s.declare(t, name, "orders", "mail", false)
+				}
+				for _, m := range late {
+					step("the other queue's message "+m.ID, m, want)
+				}
+			}
+			step("the first queue's duplicate", messageFrom("1", "orders", "paid", ""), skipped)
+
+			step("the second queue, renamed", messageFrom("1", "letters", "paid", ""), kept)
+			s.declare(t, name, "mail", "letters", true)
+			step("what it has handled under its old name", messageFrom("1", "letters", "paid", ""), skipped)
 		}
 	})
 }
 
-func TestBatch_warns_of_the_right_message(t *testing.T) {
+// A place that has not applied its message loses its part of the record, and the other place keeps its own.
+func TestOnce_takes_back_only_its_own_place(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
-		warnings := watchPlaceWarnings(t)
-		batch := inbox.Batch[transaction]{
-			Consumer: rand.Text(),
-			Transaction: func(ctx context.Context, fn func(transaction, store.InboxTx) error) error {
-				return s.in(ctx, func(tx transaction) error { return fn(tx, tx.storeTx) })
-			},
-			Each: func(ctx context.Context, tx transaction, m *holdfast.Message) error { return tx.apply(ctx, m.ID) },
+		s.declare(t, "shop", "orders", "mail", false)
+		var work func(ctx context.Context, tx transaction, m *holdfast.Message) error
+		once := func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+			_, err := inbox.Once(ctx, tx, "shop", inbox.Of(m), func(ctx context.Context) error { return work(ctx, tx, m) })
+			return err
 		}
-		for _, messages := range [][]*holdfast.Message{
-			{messageFrom("c", "orders", "paid", ""), messageFrom("a", "orders", "placed", "")},
-			{messageFrom("c", "orders", "refunded", ""), messageFrom("b", "orders", "sent", ""), messageFrom("a", "orders", "placed", ""), messageFrom("b", "orders", "lost", "")},
-		} {
-			if err := batch.Handle(t.Context(), messages); err != nil {
+		inBatch := inbox.Batch[transaction]{Consumer: "shop", Transaction: s.inTx, Each: once}.HandleOne
+		commitsAnyway := func(ctx context.Context, m *holdfast.Message) error {
+			return s.in(ctx, func(tx transaction) error { _ = once(ctx, tx, m); return nil })
+		}
+		deliver := func(handle holdfast.Handler, queue string) {
+			t.Helper()
+			if err := handle(t.Context(), messageFrom("1", queue, "paid", "")); err != nil {
 				t.Fatal(err)
 			}
 		}
-		s.wantEffects(t, "a", "b", "c")
-		warnings.want(t, "two batches", "orders paid, orders refunded", "orders lost, orders sent")
+		apply := func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+			return tx.apply(ctx, m.Origin.Queue)
+		}
+		work = apply
+		deliver(inBatch, "orders")
+		work = func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+			return inbox.SetAside(ctx, tx, "shop", m, "later", "")
+		}
+		deliver(inBatch, "mail")
+		deliver(commitsAnyway, "mail")
+		work = func(context.Context, transaction, *holdfast.Message) error { return errors.New("failed") }
+		deliver(commitsAnyway, "mail")
+		work = apply
+		for _, queue := range []string{"orders", "mail", "mail"} {
+			deliver(inBatch, queue)
+		}
+		s.wantEffects(t, "mail", "orders")
 	})
 }
 
-func TestOnce_does_not_warn_of_retries_and_replays(t *testing.T) {
+func TestOnce_runs_each_place_once_among_concurrent_transactions(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
+		s.declare(t, "shop", "orders", "mail", false)
+		handle := inbox.Handle("shop", s.inTx, func(ctx context.Context, tx transaction, _ int, m *holdfast.Message) error {
+			return tx.apply(ctx, m.Origin.Queue+m.ID)
+		})
+		var want []string
+		for _, id := range []string{"1", "2", "3"} {
+			var deliveries sync.WaitGroup
+			for _, queue := range slices.Repeat([]string{"orders", "mail"}, 3) {
+				deliveries.Go(func() {
+					if err := handle(t.Context(), messageFrom(id, queue, "paid", "")); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			deliveries.Wait()
+			want = append(want, "orders"+id, "mail"+id)
+		}
+		s.wantEffects(t, want...)
+	})
+}
+
+func TestPrune_keeps_a_record_for_its_latest_place(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, at dbAddress, s *service) {
+		s.declare(t, "Handle", "orders", "mail", false)
+		var effects int
+		handle := s.entryPoints(&effects)["Handle"]
+		backdate := "UPDATE holdfast_inbox SET at = '2000-01-01'"
+		if at.Kind == onSQLite {
+			backdate = "UPDATE holdfast_inbox SET at = 0"
+		} else if at.Schema != "" {
+			backdate = strings.Replace(backdate, "holdfast_", at.Schema+".", 1)
+		}
+		err := errors.Join(
+			handle(t.Context(), messageFrom("1", "orders", "", "")), handle(t.Context(), messageFrom("2", "orders", "", "")),
+			at.exec(t.Context(), backdate), handle(t.Context(), messageFrom("1", "mail", "", "")))
+		pruned, pruneErr := s.PruneInbox(t.Context(), "Handle", time.Hour, 10)
+		if err = errors.Join(err, pruneErr, handle(t.Context(), messageFrom("1", "mail", "", ""))); err != nil || pruned != 1 || effects != 3 {
+			t.Errorf("%d pruned, %d effects: %v", pruned, effects, err)
+		}
+	})
+}
+
+// The other place records the id while After's function runs. Its effect has happened, so it must not be held.
+func TestAfter_records_a_place_that_was_overtaken(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
+		var effects int
+		for _, want := range []inbox.Outcome{inbox.Overlapped, inbox.Duplicate} {
+			result, err := inbox.After(t.Context(), s, "Handle", inbox.Of(messageFrom("1", "mail", "", "")), func(context.Context) error {
+				return s.entryPoints(&effects)["Handle"](t.Context(), messageFrom("1", "orders", "", ""))
+			})
+			if err != nil || result.Outcome != want || effects != 1 {
+				t.Errorf("%s with %d effects, want %s: %v", result.Outcome, effects, want, err)
+			}
+		}
+	})
+}
+
+func TestBatch_keeps_only_the_messages_from_another_place(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
+		batch := inbox.Batch[transaction]{Consumer: "shop", Transaction: s.inTx, Each: func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+			return tx.apply(ctx, m.ID+m.Type)
+		}}
+		placed := func(id string) *holdfast.Message { return messageFrom(id, "orders", "placed", "") }
+		refunded := func(id string) *holdfast.Message { return messageFrom(id, "orders", "refunded", "") }
+		if err := batch.Handle(t.Context(), []*holdfast.Message{placed("c"), placed("a"), placed("d")}); err != nil {
+			t.Fatal(err)
+		}
+		mixed := []*holdfast.Message{refunded("d"), placed("b"), placed("a"), refunded("c"), refunded("b")}
+		kept, _ := errors.AsType[batching.RolledBack](batch.Handle(t.Context(), mixed))
+		if len(kept) != 2 || kept[0].Message != mixed[0] || kept[1].Message != mixed[3] || !errors.Is(kept[1].Err, store.ErrOtherPlace) {
+			t.Errorf("kept %+v", kept)
+		}
+		s.wantEffects(t, "aplaced", "cplaced", "dplaced")
+		work := store.Work{Consumer: "shop", One: store.InboxPlace{Queue: "orders", Type: "placed"}, Other: store.InboxPlace{Queue: "orders", Type: "refunded"}}
+		if err := errors.Join(s.DeclareWork(t.Context(), work), batch.Handle(t.Context(), mixed), batch.Handle(t.Context(), mixed)); err != nil {
+			t.Fatal(err)
+		}
+		s.wantEffects(t, "aplaced", "bplaced", "brefunded", "cplaced", "crefunded", "dplaced", "drefunded")
+	})
+}
+
+func TestOnce_finds_the_same_place_in_retries_and_replays(t *testing.T) {
 	onDatabases(t, []string{onSQLite}, func(t *testing.T, _ dbAddress, s *service) {
 		t.Run("membroker", func(t *testing.T) {
 			b := membroker.New()
@@ -187,7 +258,6 @@ func TestOnce_does_not_warn_of_retries_and_replays(t *testing.T) {
 // checkWaysBack records a message that has only a routing key. It comes back as a retry, as a replay, and from being set
 // aside. Then another event comes with the same id. The handler builds that id itself.
 func checkWaysBack(t *testing.T, b operatorBroker, s *service, exchange string) {
-	warnings := watchPlaceWarnings(t)
 	name := rand.Text()
 	var calls int
 	c := startConsumer(t, b, holdfast.Policy{Ladder: []time.Duration{time.Second}}, func(ctx context.Context, m *holdfast.Message) error {
@@ -224,8 +294,9 @@ func checkWaysBack(t *testing.T, b operatorBroker, s *service, exchange string) 
 		t.Fatal(err)
 	}
 	testenv.Eventually(t, waitTimeout, "it comes back", func() bool { return c.Books().Done == 2 })
-	warnings.want(t, "one message")
+	if held := c.Books().Held; held > 0 {
+		t.Errorf("one message was held %d times", held)
+	}
 	send("order.refunded")
-	testenv.Eventually(t, waitTimeout, "the refund is skipped", func() bool { return c.Books().Done == 3 })
-	warnings.want(t, "a refund with the same id", queue+" order.paid, "+queue+" order.refunded")
+	testenv.Eventually(t, waitTimeout, "the refund is held", func() bool { return c.Books().Held == 1 })
 }

@@ -22,23 +22,29 @@ func (a dbAddress) makeOlder(t *testing.T, s *service) {
 	t.Helper()
 	const down = false
 	script, err := postgres.Script(postgres.Layout{Schema: a.Schema}, down)
-	end := "VALUES (7, true);\n"
+	end := "VALUES (8, true);\n"
 	switch {
 	case a.Kind == onSQLite:
 		script, err = sqlite.Script(sqlite.Layout{}, down)
-		end = "VALUES (6, true);\n"
+		end = "VALUES (7, true);\n"
 	case a.DSN != "":
 		script, err = mysql.Script(mysql.Layout{}, down)
-		end = "VALUES (2);\n"
+		end = "VALUES (3);\n"
 	}
 	statements := strings.SplitAfter(script, end)[:1]
 	if a.DSN != "" { // the driver takes one statement at a time
 		plain := strings.NewReplacer("DELIMITER //\n", "", "//\nDELIMITER ;", "").Replace(statements[0])
 		statements = strings.Split(plain, "\n\n")
 	}
+	db, openErr := a.database()
+	if openErr != nil {
+		t.Fatal(openErr)
+	}
+	defer db.Close()
 	err = errors.Join(err, s.Rollback(t.Context()))
-	for _, statement := range statements {
-		err = errors.Join(err, a.exec(t.Context(), statement))
+	for _, statement := range statements { // on one connection, because MySQL's use variables
+		_, execErr := db.ExecContext(t.Context(), statement)
+		err = errors.Join(err, execErr)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -38,8 +38,10 @@ func NewBrake(cfg brake.Config, service *condition.Machine) *Brake {
 func (b *Brake) Counts(d Decision) bool { return d.Fate == broker.FatePark || d.HeldForService() }
 
 // brakeIgnores reports whether the brake leaves d alone, even while it is on. A message that is itself to blame
-// (Poison) is no evidence for or against the service.
-func (p *Policy) brakeIgnores(d Decision) bool { return p.BrakeIgnoresPoison && d.Poison }
+// (Poison) is no evidence for or against the service, and neither is one that the inbox keeps.
+func (p *Policy) brakeIgnores(d Decision) bool {
+	return d.OtherPlace || p.BrakeIgnoresPoison && d.Poison
+}
 
 // Review counts the outcome d, which may trip the brake, and returns the decision to carry out. While the brake is on,
 // a message that would be parked goes back to its queue instead, unless the brake ignores it. fingerprint identifies

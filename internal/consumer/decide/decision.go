@@ -42,6 +42,8 @@ type Decision struct {
 	IsTurn    bool // the service is at fault, so the wait spends nothing; as FateHold, it lasts Wait, not Policy.Hold
 	Exhausted bool // of FateHold: the last attempt has failed, and the handler did not ask for the hold
 	Poison    bool // of FatePark: the handler or the driver blames the message itself
+
+	OtherPlace bool // see [Result].OtherPlace
 }
 
 // HeldForService reports whether d holds a message that has failed its last attempt, instead of parking it, because the

@@ -41,6 +41,7 @@ func Next(p *Policy, f *Facts, r *Result, service *condition.Machine, now time.T
 	if c.mustRunAlone(d) {
 		return c.act(RunAlone, 0)
 	}
+	d.OtherPlace = r.OtherPlace
 	return d
 }
 

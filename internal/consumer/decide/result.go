@@ -10,6 +10,7 @@ package decide
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -73,6 +74,9 @@ type Result struct {
 	// MayBeMisrouted is set for a Rejected or Malformed that a wrong URL would give to every message, such as a 404.
 	MayBeMisrouted bool
 
+	// OtherPlace is set for a HeldForOne that the inbox keeps, because its id has come from another queue or type.
+	OtherPlace bool
+
 	// Hung is set for a NoAnswer whose call still runs in the service. The consumer then runs the service's health
 	// check. If that fails, it sets Probe to DependencyDown, and LastHealthy to when this process began the last check
 	// that passed. That shows whether the service was well between two hangs of a message.
@@ -94,6 +98,9 @@ const (
 	VerdictAwait   = "await"
 	VerdictSuspect = "suspect"
 )
+
+// otherPlaceText is the text of store.ErrOtherPlace. A consumer does not import that package.
+const otherPlaceText = "the inbox has this id from another queue or type, so the message is kept"
 
 // MaxWait is the longest wait that a verdict can ask for.
 const MaxWait = 24 * time.Hour
@@ -181,6 +188,9 @@ func readVerdict(err error) (r Result, found bool) {
 // Hold with the hint Outage stays Failed.
 func (r *Result) refine(err error, hint handlercall.Hint) {
 	switch {
+	// This goes by the text, which is all that arrives from a service that has called the inbox's SQL.
+	case (r.Cause == Failed || r.Cause == Held) && strings.Contains(err.Error(), otherPlaceText):
+		*r = Result{Cause: HeldForOne, OtherPlace: true}
 	case r.Cause == Failed && hint.IsTimeout():
 		r.Cause = NoAnswer
 		r.Hung = hint == handlercall.Hung
@@ -223,7 +233,7 @@ func unwrapAwait(err error) (ready func(context.Context) error, failure error) {
 // judge whether the service as a whole is failing or busy.
 func (r *Result) outcome(hint handlercall.Hint, timedOut bool) condition.Outcome {
 	switch {
-	case r.IsFinal(), r.IsOutage(): // a verdict on the message, or on a dependency
+	case r.IsFinal(), r.OtherPlace, r.IsOutage(): // a verdict on the message, or on a dependency
 		return condition.NoEvidence
 	case timedOut, hint.IsTimeout():
 		return condition.TimedOut

@@ -30,11 +30,11 @@ import (
 func NewInbox(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inbox",
-		Short: "Prune the inbox of a service in any language",
+		Short: "Prune a service's inbox, or say which of its queues do the same work",
 		Args:  cmdutil.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newInboxPrune(r))
+	cmd.AddCommand(newInboxPrune(r), newInboxSame(r), newInboxDifferent(r))
 	return cmd
 }
 
@@ -97,7 +97,7 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	if err := f.checkQueues(ctx, b); err != nil {
 		return err
 	}
-	if err := f.warnOfUnknownConsumer(ctx, r, s); err != nil {
+	if err := warnOfUnknownConsumers(ctx, r, s, f.consumers...); err != nil {
 		return err
 	}
 	failureStore, err := f.openFailureStore(ctx, r)
@@ -165,7 +165,7 @@ func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 	return nil
 }
 
-func (f *inboxPruneFlags) warnOfUnknownConsumer(ctx context.Context, r *cmdutil.Runtime, s store.Inbox) error {
+func warnOfUnknownConsumers(ctx context.Context, r *cmdutil.Runtime, s store.Inbox, names ...string) error {
 	inboxes, err := s.Inboxes(ctx)
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (f *inboxPruneFlags) warnOfUnknownConsumer(ctx context.Context, r *cmdutil.
 	for _, in := range inboxes {
 		known = append(known, in.Consumer)
 	}
-	for _, name := range f.consumers {
+	for _, name := range names {
 		if !slices.Contains(known, name) {
 			r.Warnf("the inbox has no records of this consumer: %q; its consumers are %q", name, known)
 		}

@@ -104,7 +104,7 @@ func storedAfterItsCommit(t *testing.T, s *service) (*membroker.Broker, *failure
 	t.Cleanup(func() { _ = b.Close() })
 	b.DeclareQueue(queue)
 	c := startConsumer(t, b, holdfast.Policy{Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
-		if _, err := s.handle(ctx, inbox.Of(m), func() error { return nil }); err != nil || m.Headers[broker.HeaderReplayID] != nil {
+		if _, err := s.handle(ctx, inbox.Of(m), func() error { return nil }, inbox.DoneAtCommit); err != nil || m.Headers[broker.HeaderReplayID] != nil {
 			return err
 		}
 		return holdfast.Park(errors.New("failed after the commit"))

@@ -19,7 +19,7 @@ const consumer = "billing"
 
 // handle applies a message once, as a handler does. before is called when it is
 // applied and not committed; it may be nil.
-func (s *service) handle(ctx context.Context, id inbox.ID, before func() error) (r inbox.Result, err error) {
+func (s *service) handle(ctx context.Context, id inbox.ID, before func() error, options ...inbox.OnceOption) (r inbox.Result, err error) {
 	err = s.in(ctx, func(tx transaction) (err error) {
 		r, err = inbox.Once(ctx, tx, consumer, id, func(ctx context.Context) error {
 			if err := tx.apply(ctx, id.Message); err != nil {
@@ -29,7 +29,7 @@ func (s *service) handle(ctx context.Context, id inbox.ID, before func() error) 
 				return before()
 			}
 			return nil
-		})
+		}, options...)
 		return err
 	})
 	return r, err

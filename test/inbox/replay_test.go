@@ -66,7 +66,7 @@ func checkReplay(t *testing.T, b operatorBroker, s *service) {
 				return holdfast.Park(errors.New("rolled back"))
 			}
 			return nil
-		})
+		}, inbox.DoneAtCommit)
 		outcomes[m.ID] = append(outcomes[m.ID], r.Outcome)
 		if err == nil && !mended {
 			return holdfast.Park(errors.New("failed after the commit"))

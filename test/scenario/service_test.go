@@ -196,7 +196,7 @@ func changeBalance(ctx context.Context, tx pgx.Tx, row int) error {
 type guard func(ctx context.Context, tx pgx.Tx, d *delivery, next func(context.Context) error) error
 
 func once(ctx context.Context, tx pgx.Tx, d *delivery, next func(context.Context) error) error {
-	_, err := inbox.Once(ctx, tables.Tx(tx), consumerName, inbox.Of(d.message), next)
+	_, err := inbox.Once(ctx, tables.Tx(tx), consumerName, inbox.Of(d.message), next, inbox.DoneAtCommit) // a fault can lose the answer to a commit
 	return err
 }
 

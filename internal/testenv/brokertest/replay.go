@@ -16,7 +16,7 @@ import (
 var replayCases = []testCase{
 	{name: "three_times_keeps_the_history", run: replayedToQueue, requires: hasOwnSifter},
 	{name: "three_times_to_its_origin_keeps_the_history", run: replayedToOrigin, requires: replaysToOrigin},
-	{name: "a_half_done_message_stays_parked", run: halfDoneStaysParked, needs: all(delays), requires: hasOwnSifter},
+	{name: "a_half_done_message_stays_parked", run: halfDoneStaysParked, needs: all(delays)},
 }
 
 func replayedToQueue(s *fixture) {
@@ -76,11 +76,13 @@ func halfDoneStaysParked(s *fixture) {
 	if c := s.awaitOneParked().Capture; c.Attempt != 2 || c.Recorded != 1 || c.Cause != errFail.Error() {
 		s.Errorf("parked with %+v", *c)
 	}
-	s.moveParked(func(*broker.Stored) broker.Action {
-		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}, Fresh: true}
-	})
-	if c := s.awaitOneParked().Capture; c.Failures != 3 || c.Recorded != 1 {
-		s.Errorf("after a replay, parked with %+v", *c)
+	if hasOwnSifter.met(s.env) {
+		s.moveParked(func(*broker.Stored) broker.Action {
+			return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}, Fresh: true}
+		})
+		if c := s.awaitOneParked().Capture; c.Failures != 3 || c.Recorded != 1 {
+			s.Errorf("after a replay, parked with %+v", *c)
+		}
 	}
 	consumer.stop()
 	s.wantDepthsWithParked(1)

@@ -19,7 +19,7 @@ app.handler("b", { decoder: async (bytes) => bytes.length }, (length) => length.
 app.handler("c", { decoder: (bytes) => bytes.length, batch: 5 }, (lengths) => lengths[0].toFixed());
 app.handler("d", { body: "text", batch: 5 }, (texts, messages) => texts[0].trim() + messages[0].id);
 void db.transaction((tx) => once(tx, "billing", "1"));
-void knex.transaction((tx) => once(tx, "billing", "1"));
+void knex.transaction((tx) => once(tx, "billing", "1", { doneAtCommit: true }));
 void sequelize.transaction((tx) => addToOutbox(tx, "shop", "paid", {}));
 void once(onMySQL, "billing", "1");
 void drizzleOnMySQL.transaction((tx) => once(tx, "billing", "1"));

@@ -31,3 +31,13 @@ func TestConsume_masks_a_first_line_without_a_protocol(t *testing.T) {
 		t.Errorf("exit code %d\n%s%s", r.code, r.out, r.errOut)
 	}
 }
+
+func TestConsume_masks_each_text_of_a_report(t *testing.T) {
+	f := newFake(t)
+	f.env.Stdin = strings.NewReader(`{"mask":"1","headers":{"authorization":"opensesame42"},"data":{"bare":["sk9Qx7Lm2Vb8Zr4T","opensesame42"],` +
+		`"line":9007199254740993,"password":"hunter2","text":"no such card","url":"/charge?api_key=sk9Qx7Lm2Vb8Zr4T"}}` + "\n")
+	const want = `"data":{"bare":["xxxxx","xxxxx"],"line":9007199254740993,"password":"xxxxx","text":"no such card","url":"/charge?api_key=xxxxx"}`
+	if r := f.run("consume", "--stdio"); r.code != cmdutil.ExitOK || !strings.Contains(r.out, want) {
+		t.Errorf("exit code %d\n%s%s", r.code, r.out, r.errOut)
+	}
+}

@@ -40,3 +40,8 @@ func CredentialsOf(headers map[string]any) Credentials {
 func (c Credentials) Mask(text string) string {
 	return textfmt.WithoutCredentials(text, strings.Split(string(c), "\n")...)
 }
+
+// MaskJSON is like Mask, for the strings of a decoded JSON value. It changes value.
+func (c Credentials) MaskJSON(value any) any {
+	return textfmt.JSONWithoutCredentials(value, strings.Split(string(c), "\n")...)
+}

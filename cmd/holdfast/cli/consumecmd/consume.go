@@ -84,6 +84,9 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	}
 	if f.stdio {
 		r.IgnoreSignals() // Ctrl-C reaches both processes, and the program says when to stop
+		if config.program.onlyTests {
+			return f.answerTests(r, config)
+		}
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
 	return r.WithBrokerCreated(cmd.Context(), f.shared, func(b app.Broker) error {

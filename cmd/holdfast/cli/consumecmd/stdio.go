@@ -30,6 +30,7 @@ type parentProgram struct {
 	protocol       string // the version of the exchange that it speaks
 	hasHealthCheck bool   // it can run a health check for the sidecar
 	wantsParked    bool   // it wants a line for each parked message
+	onlyTests      bool   // it tests its handlers, and wants no broker; see answerTests
 }
 
 // addFields adds the settings that only a program has.
@@ -37,6 +38,7 @@ func (p *parentProgram) addFields(fields settings.Fields) {
 	fields["pid"] = func(v settings.Value) { p.statedPID = v.NumberText() }
 	fields["health_check"] = func(v settings.Value) { p.hasHealthCheck = v.Bool() }
 	fields["parked"] = func(v settings.Value) { p.wantsParked = v.Bool() }
+	fields["test"] = func(v settings.Value) { p.onlyTests = v.Bool() }
 	fields["protocol"] = func(v settings.Value) { p.protocol = v.NumberText() }
 }
 

@@ -103,14 +103,14 @@ func (p *Program) deliver(resp *workerResponse) {
 	}
 }
 
-// giveResult passes resp to the handler that waits for c. After a cancellation, the verdict done still counts, and any
-// other is replaced by the reason for the cancellation.
+// giveResult passes resp to the handler that waits for c. After a cancellation, the verdict done still counts, and so
+// may one with DespiteTimeout. Any other is replaced by the reason for the cancellation.
 func (c pendingCall) giveResult(resp *workerResponse) {
 	c.reportInboxUse(resp)
 	stillRuns := c.invocation.abandoned
 	wasCancelled := c.invocation.cancelled != nil
 	switch {
-	case !wasCancelled, resp.Verdict == string(done):
+	case !wasCancelled, resp.Verdict == string(done), resp.DespiteTimeout && errors.Is(c.invocation.cancelled, errTimeout):
 		c.result <- callResult{response: resp}
 	case c.shared && !stillRuns:
 		// Any message of the batch may have been the slow one, so each runs again alone. That is impossible while the

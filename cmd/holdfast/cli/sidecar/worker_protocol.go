@@ -38,6 +38,9 @@ type workerResponse struct {
 	// OwnError is set for a cancelled call if Exception is an error of the handler's own, and not just the cancellation.
 	OwnError bool `json:"own_error"`
 
+	// DespiteTimeout makes the verdict count although the call has timed out, because the handler had returned in time.
+	DespiteTimeout bool `json:"despite_timeout"`
+
 	parseErr error // why the line is invalid; if only a field has the wrong type, the other fields are still set
 }
 

@@ -40,6 +40,7 @@ func runEach(t *testing.T, pattern, program string, args ...string) {
 			language, name, _ := strings.Cut(file, "/")
 			cmd := exec.CommandContext(t.Context(), program, append(args, name)...)
 			cmd.Dir = filepath.Join(os.Getenv("HOLDFAST_MUTATED_PACKAGES"), language) // test/mutations sets it
+			cmd.Env = append(os.Environ(), "HOLDFAST_BINARY="+testenv.Command(t))     // app.test asks it for each outcome
 			cmd.WaitDelay = time.Minute
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("%v\n%s", err, out)

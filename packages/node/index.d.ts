@@ -230,6 +230,21 @@ export interface Result {
   reply?: { body: Buffer; contentType: string };
 }
 
+/** What a running app would do with the message of a test. */
+export interface TestResult extends Result {
+  /** The seconds until the message runs again. */
+  wait: number;
+  /** Why it is parked, as in `Parked`, or else empty. */
+  reason: string;
+}
+
+/** A message that waits for a person. `reason` is a word such as "exhausted" or "malformed". */
+export interface Parked {
+  message: Message;
+  reason: string;
+  error: string;
+}
+
 export class App {
   constructor(options?: AppSettings);
   handler(queue: string, handle: (body: unknown, message: Message) => unknown): this;
@@ -241,8 +256,8 @@ export class App {
   handler<O, F extends Format = "json">(queue: string, options: WithoutBatch<O, F>, handle: (body: Body<F>, message: Message) => unknown): this;
   /** Adds a middleware for all handlers. The first one is the outermost. */
   use(middleware: Middleware): this;
-  /** Runs once the broker has confirmed a parked message. A crash can lose this call, but not the message. */
-  onParked(hook: (parked: { message: Message; reason: string; error: string }) => unknown): this;
+  /** Runs for each parked message, and a stop waits for that. Its failure is logged, and it is not tried again. A crash can lose the call, but not the message. */
+  onParked(hook: (parked: Parked) => unknown): this;
   /** While `check` throws or returns false, messages wait and spend no attempts. */
   healthCheck(check: Hook): this;
   /** `live` is false if a restart could cure the program. `ready` is false while it cannot consume. */
@@ -264,8 +279,8 @@ export class App {
   start(): Promise<void>;
   /** Lets running handlers finish. It may be called early, or twice. */
   stop(): Promise<void>;
-  /** Gives one message to a handler, without a broker. */
-  test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">>): Promise<Result>;
+  /** Gives one message to a handler, without a broker. The result says what a running app would do with it, and `onParked` runs if that is to park it. It rejects settings that a start would refuse. */
+  test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">>): Promise<TestResult>;
   /** For tests: while `work` runs, `publish` sends nothing, and `start` runs only the hooks. Resolves to the messages that it was given. */
   recording(work: () => unknown): Promise<Result["published"]>;
 }

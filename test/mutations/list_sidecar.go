@@ -72,8 +72,8 @@ var pythonMutations = []mutation{
 		name: "python-log-unmasked",
 		harm: "Python logs a password when the binary cannot be started.",
 		in:   "packages/python/holdfast_mq",
-		from: "except (OSError, RuntimeError):  # no binary, or no process or thread to spare\n        return None",
-		to:   "except (OSError, RuntimeError):  # no binary, or no process or thread to spare\n        return text",
+		from: "except (OSError, RuntimeError):  # no binary, or no process or thread to spare\n        return {}",
+		to:   "except (OSError, RuntimeError):  # no binary, or no process or thread to spare\n        return json.loads(request.line)",
 		pkg:  "packages", test: "TestUnitTests/python/test_log.py",
 	},
 }
@@ -107,8 +107,8 @@ var nodeMutations = []mutation{
 		name: "node-log-unmasked",
 		harm: "Node logs a password when the binary cannot be started.",
 		in:   "packages/node/lib",
-		from: "?? maskAlone(request) ??",
-		to:   "?? maskAlone(request) ?? request.text ??",
+		from: "?? askAlone(request)?.text ??",
+		to:   "?? askAlone(request)?.text ?? request.text ??",
 		pkg:  "packages", test: "TestUnitTests/node/successes.test.js",
 	},
 }

@@ -9,6 +9,7 @@ const { encode } = require("./body");
 const { AsyncLocalStorage } = require("./builtins");
 const { Log } = require("./log");
 const { ReceivedMessage } = require("./message");
+const { runTest } = require("./outcomes");
 const { PublishError, outgoing } = require("./outgoing");
 const { publication } = require("./protocol");
 const { Queue } = require("./queue");
@@ -237,10 +238,13 @@ class App {
     const queue = this.#queues.get(name);
     if (!queue) throw new Error(`the queue ${name} has no handler`);
     // Make an empty message, and fill in the encoded body and the caller's fields below.
-    const message = new ReceivedMessage({ queue: name, body: "", message_id: crypto.randomUUID() }, new AbortController());
+    const cancellation = new AbortController();
+    const message = new ReceivedMessage({ queue: name, body: "", message_id: crypto.randomUUID() }, cancellation);
+    Object.assign(message, encode(body), fields);
     /** @type {Result["published"]} */
     const published = [];
-    const [result] = await publishedInTest.run(published, () => queue.run([Object.assign(message, encode(body), fields)]));
+    const { result, parked } = await publishedInTest.run(published, () => runTest(this.#options, this.#queues, queue, message, cancellation));
+    if (parked) await publishedInTest.run(published, () => this.#log.runHooks("onParked", this.#hooks.parked, parked));
     // The first list has what went to app.publish, and the second what went to message.publish.
     return { ...result, published: [...published, ...result.published] };
   }

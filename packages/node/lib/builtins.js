@@ -9,7 +9,8 @@ const { EventEmitter } = process.getBuiltinModule?.("node:events") ?? require("n
 const { realpathSync } = process.getBuiltinModule?.("node:fs") ?? require("node:fs");
 const { createRequire } = process.getBuiltinModule?.("node:module") ?? require("node:module");
 const { constants } = process.getBuiltinModule?.("node:os") ?? require("node:os");
+const { clearTimeout, setTimeout } = process.getBuiltinModule?.("node:timers") ?? require("node:timers"); // a test may fake the global ones
 const { isDeepStrictEqual, types } = process.getBuiltinModule?.("node:util") ?? require("node:util");
 const { promiseHooks } = process.getBuiltinModule?.("node:v8") ?? require("node:v8");
 
-module.exports = { AsyncLocalStorage, EventEmitter, constants, createRequire, isDeepStrictEqual, isUtf8, promiseHooks, randomUUID, realpathSync, spawn, spawnSync, types };
+module.exports = { AsyncLocalStorage, EventEmitter, clearTimeout, constants, createRequire, isDeepStrictEqual, isUtf8, promiseHooks, randomUUID, realpathSync, setTimeout, spawn, spawnSync, types };

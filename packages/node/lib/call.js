@@ -11,6 +11,7 @@ const { ReceivedMessage } = require("./message");
 const { verdictLine } = require("./protocol");
 const { inboxUseOf } = require("./records");
 const { inOwnScope } = require("./sentry");
+const { Unacknowledged, withoutSharedDiscards } = require("./verdicts");
 
 /** @import { Result } from "../index" */
 /** @import { Ask, Log } from "./log" */
@@ -25,6 +26,14 @@ const unloggedVerdicts = new Set(["done", "busy", "discard"]);
 function isLogged({ verdict, error }) {
   if (verdict !== "retry") return !unloggedVerdicts.has(verdict);
   return ![429, 503].includes(httpResponse(error)?.status ?? 0); // the binary takes these statuses for busy
+}
+
+/**
+ * Returns the verdict's line for a call that has timed out, and has then ended in its own way.
+ * @type {(id: string, result: Result) => object}
+ */
+function lineAfterTimeout(id, result) {
+  return { ...verdictLine(id, result, true), despite_timeout: result.error instanceof Unacknowledged || undefined };
 }
 
 class Call {
@@ -62,13 +71,13 @@ class Call {
   async #run() {
     const work = () => this.#queue.run(this.#messages);
     const results = await (this.#awaitTracker?.run(work) ?? work());
+    const sent = results.length > 1 ? withoutSharedDiscards(results) : results;
     return results.map((result, i) => {
       const { id } = this.#rawMessages[i];
       // An abort's stack shows only who aborted the handler, so it is replaced by one that shows where the handler was.
       if (this.#timeoutError && this.#isAbort(result.error)) return verdictLine(id, { ...result, error: this.#timeoutError });
       if (isLogged(result)) this.#report(this.#messages[i], "has failed", result.error);
-      const endedAfterTimeout = Boolean(this.#timeoutError);
-      return verdictLine(id, result, endedAfterTimeout);
+      return this.#timeoutError ? lineAfterTimeout(id, sent[i]) : verdictLine(id, sent[i]);
     });
   }
 
@@ -105,11 +114,9 @@ class Call {
   #report(message, event, error) {
     const { name, settings } = this.#queue;
     const shown = settings.sensitive_keys?.length > 0 ? (describe(error).type ?? "an error") : error; // an error's text may quote the secret
-    // The binary masks credentials from these headers in the stack. The handler may have added non-string values.
-    const headers = Object.fromEntries(Object.entries(message.headers ?? {}).filter(([, value]) => typeof value === "string"));
     const subject = message.id ? `message ${JSON.stringify(message.id)}` : "a message";
-    this.#log.failure(name, `${subject} of ${name} ${event} at attempt ${message.attempt}`, shown, { ask: this.#askToMask, headers });
+    this.#log.failure(name, `${subject} of ${name} ${event} at attempt ${message.attempt}`, shown, { ask: this.#askToMask, headers: message.headers });
   }
 }
 
-module.exports = { Call };
+module.exports = { Call, lineAfterTimeout };

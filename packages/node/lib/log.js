@@ -11,14 +11,14 @@ const { describe, stackTrace } = require("./exception");
 const { captureInSentry } = require("./sentry");
 const { Verdict } = require("./verdicts");
 
-/** @import { AppOptions } from "../index" */
+/** @import { AppOptions, Parked } from "../index" */
 /** @import { Exception } from "./exception" */
 /** @typedef {(line: Record<string, unknown>) => Promise<Record<string, any>>} Ask has the running binary mask a text */
 /** @typedef {NonNullable<AppOptions["logger"]>} Logger */
 
 const periodMs = 60_000; // of the rate limit
 const maxPerSource = 20; // how many kinds of failure one source may log in a period
-const maskTimeoutMs = 5000; // for the process of maskAlone
+const maskTimeoutMs = 5000; // for the process of askAlone
 
 /** @type {Logger} for log: "json", so that these lines match the binary's on stderr */
 const jsonLogger = {
@@ -65,44 +65,51 @@ class Log {
   }
 
   /**
-   * Logs text with the error's masked stack, unless the rate limit refuses it. `call` is given if a handler has failed.
-   * Its `ask` reaches the running binary, and `headers` are the message's, whose credentials the stack may quote.
-   * @type {(source: string, text: string, error: unknown, call?: { ask: Ask, headers: object }) => void}
+   * Logs text with the error's masked stack, unless the rate limit refuses it, and reports whether it has. `ask` reaches
+   * the running binary, and `headers` are the message's, whose credentials the stack may quote.
+   * @type {(source: string, text: string, error: unknown, about?: { ask?: Ask, headers?: object | undefined }) => boolean}
    */
-  failure(source, text, error, call) {
+  failure(source, text, error, { ask, headers: allHeaders } = {}) {
     const exception = describe(error);
     if (!this.#admit(source, kindOf(exception))) {
       this.#refusedCount++;
-      return;
+      return false;
     }
     const note = this.#refusedCount > 0 ? ` (${this.#refusedCount} earlier failures were not logged)` : "";
     this.#refusedCount = 0;
-    reportSafely(() => captureInSentry(error, source));
+    const headers = Object.fromEntries(Object.entries(allHeaders ?? {}).filter(([, value]) => typeof value === "string")); // the handler may have added others
+    const maskData = async (/** @type {object} */ data) => (await ask?.({ data, headers }))?.data ?? askAlone({ data, headers })?.data;
+    reportSafely(() => captureInSentry(error, source, maskData));
     const deliberate = error instanceof Verdict && !exception.cause && !error.cause; // its frames would show no bug
     // own_log tells the binary that the program has set up a logger. That is part of its decision on "shown".
-    const request = { text: stackTrace(deliberate ? { ...exception, frames: [] } : exception), headers: call?.headers, own_log: Boolean(this.#logger) };
+    const request = { text: stackTrace(deliberate ? { ...exception, frames: [] } : exception), headers, own_log: Boolean(this.#logger) };
     /** @param {Record<string, any>} answer */
     const write = (answer) => {
       if (answer.shown) return;
       // Without a text from the running binary, start one to mask it. If that fails too, log only the error's type and
       // frames.
-      const stack = answer.text ?? maskAlone(request) ?? stackTrace({ ...exception, message: "", cause: undefined });
+      const stack = answer.text ?? askAlone(request)?.text ?? stackTrace({ ...exception, message: "", cause: undefined });
       this.error(`${text}${note}: ${stack}`);
     };
-    if (call) void call.ask(request).then(write);
-    else write({}); // without a call there is no ask, so write falls back to maskAlone
+    if (ask) void ask(request).then(write);
+    else write({}); // which falls back to askAlone
+    return true;
   }
 
   /**
-   * Runs the hooks one after the other, and logs their failures. It never rejects.
-   * @type {(name: string, hooks: Function[], ...args: unknown[]) => Promise<void>}
+   * Runs the hooks one after the other, and logs their failures. It never rejects. Only those of onParked have an
+   * argument. Each of their failures gets at least a warning, since nothing else tells a person which messages to look at.
+   * @type {(name: string, hooks: Function[], ...args: [] | [Parked]) => Promise<void>}
    */
   async runHooks(name, hooks, ...args) {
+    const message = args[0]?.message;
+    const text = `a hook of ${name} has failed${message ? ` for message ${JSON.stringify(message.id)} of ${message.queue}` : ""}`;
     for (const hook of hooks) {
       try {
         await hook(...args);
       } catch (error) {
-        this.failure(name, `a hook of ${name} has failed`, error);
+        const isLogged = this.failure(name, text, error, { headers: message?.headers });
+        if (!isLogged && message) this.warn(`${text}: ${describe(error).type ?? "an error"}`);
       }
     }
   }
@@ -133,14 +140,15 @@ function kindOf({ type, message, frames, cause }) {
 }
 
 /**
- * Masks a text in a new process of the binary, for when no running one can be asked. Returns undefined if that fails.
- * @type {(request: object) => string | undefined}
+ * Has a new process of the binary mask a text or data, for when no running one can be asked. Returns its answer, or
+ * undefined if that fails.
+ * @type {(request: object) => Record<string, any> | undefined}
  */
-function maskAlone(request) {
+function askAlone(request) {
   try {
     const input = `${JSON.stringify({ ...request, mask: "1" })}\n`; // "1" is the request's id
     const { stdout } = spawnSync(findBinary(), ["consume", "--stdio"], { input, encoding: "utf8", timeout: maskTimeoutMs, maxBuffer: Infinity });
-    return JSON.parse(stdout).text;
+    return JSON.parse(stdout);
   } catch {
     return undefined;
   }

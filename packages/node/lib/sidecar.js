@@ -28,12 +28,29 @@ const { snakeCaseEntries } = require("./protocol");
 const maxBufferedLines = 16;
 
 /** @param {AppOptions} options */
-function spawnBinary({ broker, ...options }) {
+function binaryArguments(options) {
   // Each other option becomes a flag, which is repeated for an array. store goes into the first line instead.
-  const flags = snakeCaseEntries({ ...options, logger: undefined, store: undefined });
-  const args = flags.flatMap(([name, values]) => [values].flat().map((value) => `--${name.replaceAll("_", "-")}=${value}`));
-  const env = broker ? { ...process.env, HOLDFAST_BROKER: broker } : process.env; // not an argument, which other users could see
-  return spawn(findBinary(), ["consume", "--stdio", ...args], { env, stdio: ["pipe", "pipe", "inherit"] });
+  const flags = snakeCaseEntries({ ...options, broker: undefined, logger: undefined, store: undefined });
+  return ["consume", "--stdio", ...flags.flatMap(([name, values]) => [values].flat().map((value) => `--${name.replaceAll("_", "-")}=${value}`))];
+}
+
+/** @param {AppOptions} options */
+function spawnBinary(options) {
+  const env = options.broker ? { ...process.env, HOLDFAST_BROKER: options.broker } : process.env; // not an argument, which other users could see
+  return spawn(findBinary(), binaryArguments(options), { env, stdio: ["pipe", "pipe", "inherit"] });
+}
+
+/**
+ * Returns the settings for the binary's first line.
+ * @type {(options: AppOptions, queues: Map<string, Queue>) => Line}
+ */
+function settingsLine(options, queues) {
+  return {
+    protocol: 2, // the binary ignores signals, and stops at the line "stop"
+    pid: process.pid,
+    queues: Object.fromEntries([...queues].map(([name, queue]) => [name, queue.settings])),
+    store: storeSettings(options.store),
+  };
 }
 
 /** @param {AppOptions["store"]} store */
@@ -96,12 +113,8 @@ class Sidecar {
       });
     });
     this.exited.catch(() => {}); // no unhandled rejection: a program that only publishes gets the error in its answers
-    // The first line has the settings.
     this.#send({
-      protocol: 2, // the binary ignores signals, and stops at the line "stop"
-      pid: process.pid,
-      queues: Object.fromEntries([...queues].map(([name, queue]) => [name, queue.settings])),
-      store: storeSettings(options.store),
+      ...settingsLine(options, queues),
       parked: hooks.parked.length > 0, // whether to report parked messages
       health_check: hooks.health.length > 0, // whether to ask for health checks
     });
@@ -286,4 +299,4 @@ function exitError(code) {
   return new Error(`holdfast has ended with exit code ${code}: see its log on stderr`);
 }
 
-module.exports = { Sidecar, exitError };
+module.exports = { Sidecar, binaryArguments, exitError, settingsLine };

@@ -22,6 +22,8 @@ class Hold extends Verdict {}
 class Park extends Verdict {}
 class Malformed extends Verdict {}
 class Discard extends Verdict {}
+/** The handler has returned in time, but its ack has not come by the timeout. So this counts in spite of that timeout. */
+class Unacknowledged extends Park {}
 
 /** @type {[typeof Verdict, Result["verdict"]][]} each verdict's word for the holdfast binary, by precedence: those that keep a message come first */
 const words = [[Outage, "outage"], [Busy, "busy"], [Hold, "hold"], [Retry, "retry"], [Park, "park"], [Malformed, "malformed"], [Discard, "discard"]];
@@ -60,4 +62,18 @@ function failed(error) {
   return { verdict, error, published: [] };
 }
 
-module.exports = { Busy, Discard, Hold, Malformed, Outage, Park, Retry, Verdict, chosenVerdict, failed, isError };
+/**
+ * Keeps one Discard from dropping several messages of a batch. It was probably meant for one, and has rolled back the
+ * work of the others. They get Park instead, for which the binary first runs each message of a batch again alone.
+ * @type {(results: Result[]) => Result[]}
+ */
+function withoutSharedDiscards(results) {
+  /** @type {Map<unknown, number>} */
+  const counts = new Map();
+  for (const { verdict, error } of results) {
+    if (verdict === "discard") counts.set(error, (counts.get(error) ?? 0) + 1);
+  }
+  return results.map((result) => ((counts.get(result.error) ?? 0) > 1 ? failed(new Park("Discard was thrown for the whole batch")) : result));
+}
+
+module.exports = { Busy, Discard, Hold, Malformed, Outage, Park, Retry, Unacknowledged, Verdict, chosenVerdict, failed, isError, withoutSharedDiscards };

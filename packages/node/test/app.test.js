@@ -1,5 +1,5 @@
 "use strict";
-// These need no binary and no library. test/packages has the rest.
+// These need the binary, but no broker and no library. test/packages has the rest.
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");

@@ -1,5 +1,5 @@
 "use strict";
-// Middleware, types, publishing in tests, and the log. These need no binary and no library.
+// Middleware, types, publishing in tests, and the log. These need the binary, but no broker and no library.
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");

@@ -110,17 +110,17 @@ test("each message of a batch has its own verdict and publications", async (t) =
   assert.deepEqual([lines[1], lines[3]].map(({ publish }) => atob(publish[0].body)), ["1", "3"]);
 });
 
-test("a commit that fails in middleware undoes the success", async () => {
+test("a commit that fails in middleware undoes the success", async (t) => {
   for (const commit of [fail(new Error()), () => new Error()]) {
-    const app = new mq.App().use((_, next) => next()).use((_, next) => next().then(commit));
-    assert.equal((await app.handler("q", () => {}).test("q", 1)).verdict, "retry");
+    const app = newApp(t).use((_, next) => next()).use((_, next) => next().then(commit));
+    assert.deepEqual(await verdicts(app.handler("q", () => {}), call("q", ["1"])), ["retry"]);
   }
 });
 
-test("middleware sees an error that a handler returns, and so commits nothing", async () => {
+test("middleware sees an error that a handler returns, and so commits nothing", async (t) => {
   let committed = false;
-  const app = new mq.App().use((_, next) => next().then(() => (committed = true)));
-  await app.handler("q", () => new Error()).test("q", 1);
+  const app = newApp(t).use((_, next) => next().then(() => (committed = true)));
+  await consume(app.handler("q", () => new Error()), call("q", ["1"]));
   assert.equal(committed, false);
 });
 
@@ -156,10 +156,27 @@ test("the log gets an error as the binary has masked it, and nothing that the bi
 
 test("without a binary to mask it, an error's text is left out of the log", async (t) => {
   const logged = [];
-  const app = newApp(t, logged).handler("q", () => {}).afterMessage(fail(new RangeError("hunter2")));
+  const app = newApp(t, logged).onStop(fail(new RangeError("hunter2")));
   process.env.HOLDFAST_BINARY += "-missing";
-  await app.test("q", 1);
+  await app.recording(() => app.start().then(() => app.stop()));
   assert.match(logged[0], /has failed: RangeError\n/);
+});
+
+test("a stop waits for each onParked, and each failure names its message", async (t) => {
+  const logged = [];
+  const app = newApp(t, logged).onParked(fail(new RangeError("//bob:hunter2@db")));
+  await consume(app, ...["a", "b"].map((id) => ({ parked: { queue: "q", message: { message_id: id } } })));
+  assert.match(logged[0], /onParked has failed for message "a" of q: RangeError: \/\/bob:xxxxx@db/);
+  assert.equal(logged[1], 'holdfast: a hook of onParked has failed for message "b" of q: RangeError');
+});
+
+test("one Discard drops only one message", async (t) => {
+  const app = newApp(t);
+  for (const queue of ["thrown", "alone"]) app.handler(queue, { batch: 9 }, fail(new mq.Discard("secret")));
+  app.handler("returned", { batch: 9 }, () => [new mq.Discard(), new mq.Discard(), undefined]);
+  const lines = await consume(app, call("thrown", ["1", "2"]), call("alone", ["1"]), call("returned", ["1", "2", "3"]));
+  assert.deepEqual(lines.map((line) => line.verdict), ["park", "park", "discard", "discard", "discard", "done"]);
+  assert.doesNotMatch(JSON.stringify(lines.slice(0, 2)), /secret/);
 });
 
 test("after a timeout, a handler's own error is kept", async (t) => {

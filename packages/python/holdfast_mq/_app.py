@@ -6,7 +6,6 @@ park a message is to move it to a queue where it waits for a person.
 """
 
 import asyncio
-import logging
 import os
 import signal
 import sys
@@ -21,8 +20,9 @@ from ._binary import Command
 from ._handler import Decoder
 from ._health import Health
 from ._hooks import Hook, Hooks, Middleware, call_hook
-from ._log import log
+from ._log import default_to_json
 from ._message import Parked, Publication
+from ._protocol import settings_line
 from ._publisher import Publisher
 from ._publishing import (
     ANSWER_MARGIN_SECONDS,
@@ -37,7 +37,7 @@ from ._routing import Queue
 from ._settings import AppSettings, QueueSettings, StoreSettings
 from ._sidecar import Sidecar
 from ._signals import end_program, force_exit_later, stop_on_signal
-from ._testing import published_in_test, run_test, run_test_blocking
+from ._testing import HandlerTest, new_message, published_in_test
 from ._text import as_text
 from ._threads import Threads
 from ._verdicts import Result
@@ -72,10 +72,8 @@ class App:
         self._publisher = Publisher(self._command)  # a second child process, started on demand; see _sender
         self._recorded: list[Publication] | None = None  # a list only inside `with app.recording()`
         self._exit_stack = AsyncExitStack()  # undoes __aenter__
-        # With log="json", the binary writes JSON lines to stderr. Without any handler, Python's logging would print
-        # plain text between them.
-        if flags.get("log") == "json" and not log.handlers:
-            log.addHandler(logging.NullHandler())
+        if flags.get("log") == "json":
+            default_to_json()
 
     def handler(self, queue: str, *, type: str | None = None, decoder: Decoder | None = None, **settings: "Unpack[QueueSettings]") -> Callable[[F], F]:
         """Registers a function (body) or (body, message), for one type of message or for all others.
@@ -98,7 +96,8 @@ class App:
     def use(self, middleware: M) -> M:
         """Adds middleware: a function (message) that runs around each call of a handler.
 
-        It yields once, or returns a context manager. The first one added is the outermost.
+        It yields once, or returns a context manager. The first one added is the outermost. It can replace an error,
+        but not hide it: to drop a message, raise Discard.
         """
         self._hooks.middleware.append(Middleware(middleware))
         return middleware
@@ -113,7 +112,9 @@ class App:
         return check
 
     def on_parked(self, hook: P) -> P:
-        """Runs hook after a message was parked. If the program dies in between, it does not run."""
+        """Runs hook for each parked message, and a stop waits for that. Its failure is logged, and it is not tried
+        again. A crash can lose the call, but not the message.
+        """
         self._refuse_if_running("on_parked")
         self._hooks.on_parked.append(hook)
         return hook
@@ -194,12 +195,16 @@ class App:
         await self._exit_stack.aclose()
 
     def test(self, queue: str, body: object, **fields: Any) -> Result:
-        """Gives one message to a handler, in this thread and without a broker. fields are those of Message."""
-        return run_test_blocking(self._queue(queue), self._hooks, body, fields)
+        """Gives one message to a handler, in this thread and without a broker. fields are those of Message.
+
+        The result says what a running app would do with the message, and on_parked runs if that is to park it. Settings
+        that a start would refuse raise ValueError.
+        """
+        return self._new_test(queue, body, fields).run_blocking()
 
     async def test_async(self, queue: str, body: object, **fields: Any) -> Result:
         """Like test, inside an event loop."""
-        return await run_test(self._queue(queue), self._hooks, body, fields)
+        return await self._new_test(queue, body, fields).run()
 
     @contextmanager
     def recording(self) -> Iterator[list[Publication]]:
@@ -226,10 +231,11 @@ class App:
         sidecar = self._sidecar
         return sidecar if sidecar and sidecar.can_publish(blocking) else self._publisher
 
-    def _queue(self, name: str) -> Queue:
+    def _new_test(self, name: str, body: object, fields: dict[str, Any]) -> HandlerTest:
         if name not in self._queues:
             raise ValueError(f"the queue {name} has no handler")
-        return self._queues[name]
+        settings = settings_line({queue.name: queue.settings for queue in self._queues.values()}, self._store, test=True)
+        return HandlerTest(self._command, settings, self._queues[name], self._hooks, new_message(name, body, fields))
 
     def _refuse_if_running(self, what: str) -> None:
         if self._sidecar:

@@ -16,7 +16,7 @@ from typing import Any
 from ._body import encode
 from ._commits import CallWrites, expect_commits
 from ._errors import coroutine_frames, thread_frames, timeout_at
-from ._hooks import Hooks, Middleware, call_hook, is_async
+from ._hooks import ErrorKept, Hooks, Middleware, call_hook, is_async
 from ._masking import Submit
 from ._message import Message
 from ._routing import Queue
@@ -115,38 +115,19 @@ class Call:
             return
         manager = middleware[0].around(self._middleware_argument)
         if hasattr(manager, "__aenter__"):
-            async with manager:
+            async with ErrorKept(manager):
                 await self._call_inside_middleware(middleware[1:])
         else:
-            with manager:
+            with ErrorKept(manager):
                 await self._call_inside_middleware(middleware[1:])
 
     async def _call_async(self) -> None:
-        bodies = self._decode_bodies()
-        try:
-            if bodies:
-                self._store_results(bodies, await self._handler.function(*self._handler.arguments(bodies)))
-        except BaseException:
-            self._drop_published()
-            raise
+        if bodies := self._decode_bodies():
+            self._store_results(bodies, await self._handler.function(*self._handler.arguments(bodies)))
 
     def _call_plain(self) -> None:
-        bodies = self._decode_bodies()
-        try:
-            if bodies:
-                self._store_results(bodies, self._handler.function(*self._handler.arguments(bodies)))
-        except BaseException:
-            self._drop_published()
-            raise
-
-    def _drop_published(self) -> None:
-        """Drops what the failed handler has published, which message.publish only collects until the verdict.
-
-        message.publish keeps working, because middleware that catches the error may still publish something else.
-        """
-        for message in self._messages:
-            if message._published:
-                message._published.clear()
+        if bodies := self._decode_bodies():
+            self._store_results(bodies, self._handler.function(*self._handler.arguments(bodies)))
 
     async def _call_in_thread(self) -> None:
         self._awaits_thread = True
@@ -167,7 +148,7 @@ class Call:
             with ExitStack() as entered:
                 for middleware in self._hooks.middleware:
                     if not middleware.is_async:
-                        entered.enter_context(middleware.around(self._middleware_argument))
+                        entered.enter_context(ErrorKept(middleware.around(self._middleware_argument)))
                 self._call_plain()
         except BaseException as error:  # noqa: BLE001 - returned, because a future cannot carry a StopIteration
             return error
@@ -224,12 +205,9 @@ class Call:
         return Result(verdict="done", published=published, reply=reply, _reply_type=reply_type)
 
     def _finish(self, message: Message) -> Result:
-        """Returns the message's result, and ends its publishing.
-
-        A message has no stored result if middleware has caught the handler's error. It then counts as done.
-        """
-        published = message._take_published()
-        return self._undecoded.get(message) or self._results.get(message) or Result(verdict="done", published=published)
+        """Returns the message's result, and ends its publishing."""
+        message._take_published()
+        return self._undecoded.get(message) or self._results.get(message) or failed(RuntimeError("the handler has not run to its end"))
 
 
 def _refuse_unfinished_work(value: object) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._log import FailureLog
-from ._message import Parked
+from ._message import Message, Parked
 from ._threads import Threads
 
 Hook = Callable[[], Any]
@@ -25,7 +25,7 @@ async def call_hook(hook: Callable[..., Any], threads: Threads, *arguments: obje
 
 class Middleware:
     """Wraps a function that was given to App.use. Its attribute around makes a context manager for each call of a
-    handler.
+    handler. Enter that through ErrorKept.
     """
 
     def __init__(self, function: Callable[[Any], Any]) -> None:
@@ -45,6 +45,28 @@ class Middleware:
         self.around = function
 
 
+class ErrorKept:
+    """Wraps a context manager, so that it can replace an error but not hide it.
+
+    Otherwise middleware that only logs an error would make the message done, and the middleware around it would commit.
+    """
+
+    def __init__(self, manager: Any) -> None:
+        self._manager = manager
+
+    def __enter__(self) -> None:
+        self._manager.__enter__()
+
+    def __exit__(self, *error: object) -> None:
+        self._manager.__exit__(*error)
+
+    async def __aenter__(self) -> None:
+        await self._manager.__aenter__()
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._manager.__aexit__(*error)
+
+
 @dataclass
 class Hooks:
     on_start: list[Hook] = field(default_factory=list)
@@ -56,12 +78,13 @@ class Hooks:
     failure_log: FailureLog = field(default_factory=lambda: FailureLog(sensitive=False))
 
     @contextmanager
-    def logging_failure(self, hook_name: str) -> Iterator[None]:
-        """Logs an exception of the block, and suppresses it."""
+    def logging_failure(self, hook_name: str, about: Message | None = None) -> Iterator[None]:
+        """Logs an exception of the block, and suppresses it. about is the message that the hook has got."""
         try:
             yield
         except Exception as error:  # noqa: BLE001 - it is logged
-            self.failure_log.report_outside_call(error, "a hook of %s has failed with %s", hook_name, type(error).__name__)
+            subject = f" for message {about.id!r} of {about.queue}" if about else ""
+            self.failure_log.report_outside_call(error, "a hook of %s has failed%s with %s", hook_name, subject, type(error).__name__, about=about)
 
     def clean_up_thread(self) -> None:
         """Runs the after_message hooks that are not async, in this thread."""

@@ -7,6 +7,7 @@ handler raises on purpose, such as Park.
 """
 
 import contextvars
+import json
 import logging
 import re
 import sys
@@ -14,7 +15,7 @@ import threading
 import time
 import traceback
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ._errors import causes, program_traceback, traceback_text
@@ -22,7 +23,7 @@ from ._http import http_answer
 from ._masking import Submit, mask_alone, mask_request
 from ._message import Message
 from ._requests import Answer
-from ._sentry import capture
+from ._sentry import capture, masking_events
 from ._verdicts import Result, Verdict
 
 log = logging.getLogger("holdfast_mq")
@@ -44,6 +45,7 @@ class _Entry:
     arguments: tuple[object, ...]
     error: BaseException
     extra: dict[str, object] = field(default_factory=dict)
+    headers: Mapping[str, object] = field(default_factory=dict)  # the message's, whose credentials the error may quote
 
     def write(self, text: str, masked: str | None) -> None:
         """Logs the entry. text is its traceback. masked is that text without credentials, or None to log no
@@ -95,7 +97,7 @@ class FailureLog:
             return
         facts = {"queue": message.queue, "message_id": message.id, "attempt": message.attempt, "verdict": result.verdict}
         arguments = (message.queue, message.attempt, type(error).__name__)
-        entry = _Entry(_level(result.verdict, error), "a message of %s has failed on attempt %d with %s", arguments, error, {"holdfast": facts})
+        entry = _Entry(_level(result.verdict, error), "a message of %s has failed on attempt %d with %s", arguments, error, {"holdfast": facts}, message.headers)
         if not self._admit_and_count(entry):
             return
         if not log.isEnabledFor(entry.level):  # nothing will be logged, so no text needs masking
@@ -103,16 +105,22 @@ class FailureLog:
         elif self._sensitive:  # an error's text and its frames' variables can hold the body
             self._finish_without_text(entry, submit)
         else:
-            self._finish_when_masked(entry, message.headers, submit)
+            self._finish_when_masked(entry, submit)
 
-    def report_outside_call(self, error: BaseException, text: str, *arguments: object) -> None:
-        """Logs a failure that belongs to no message, such as that of a hook."""
-        entry = _Entry(logging.ERROR, text, arguments, error)
+    def report_outside_call(self, error: BaseException, text: str, *arguments: object, about: Message | None = None) -> None:
+        """Logs a failure that is not a handler's, such as that of a hook.
+
+        about is the message for which the work is now left undone. Each such failure gets at least a warning without
+        a traceback, since nothing else tells a person which messages to look at.
+        """
+        entry = _Entry(logging.ERROR, text, arguments, error, headers=about.headers if about else {})
         if self._admit_and_count(entry):
             trace = traceback_text(error)
             # mask_alone starts a process of the binary just for this text, and gives None if that fails.
-            masked = mask_alone(trace, headers={}) if log.isEnabledFor(entry.level) else None
+            masked = mask_alone(trace, entry.headers) if log.isEnabledFor(entry.level) else None
             self._finish(entry, trace, masked)
+        elif about:
+            log.warning(text, *arguments)
 
     def _finish_without_text(self, entry: _Entry, submit: Submit) -> None:
         """Logs the entry without a traceback. The request has no text, and only asks whether the binary shows the
@@ -123,7 +131,7 @@ class FailureLog:
         request.deliver = lambda answer: context.run(self._finish, entry, text="", masked=None, shown=bool(answer.get("shown")))
         submit(request)
 
-    def _finish_when_masked(self, entry: _Entry, headers: Mapping[str, object], submit: Submit) -> None:
+    def _finish_when_masked(self, entry: _Entry, submit: Submit) -> None:
         text = traceback_text(entry.error)
         # The answer comes in another callback, where the program's log filters and Sentry should still see the context
         # variables of this call.
@@ -131,10 +139,10 @@ class FailureLog:
 
         def finish(answer: Answer) -> None:
             # An answer without a text means that the binary may have ended. mask_alone starts one just for this.
-            masked = answer["text"] if "text" in answer else mask_alone(text, headers)
+            masked = answer["text"] if "text" in answer else mask_alone(text, entry.headers)
             context.run(self._finish, entry, text, masked, bool(answer.get("shown")))
 
-        request = mask_request(text, headers, own_log=_has_own_log())
+        request = mask_request(text, entry.headers, own_log=_has_own_log())
         request.deliver = finish
         submit(request)
 
@@ -142,12 +150,13 @@ class FailureLog:
         """Writes the entry unless the binary has shown it, and gives an error to Sentry. See _Entry.write for text
         and masked.
         """
-        if log.isEnabledFor(entry.level) and not shown:
-            entry.write(text, masked)
-        # Sentry gets errors even if logging is disabled elsewhere. Only this logger's own level (0 unless it is set)
-        # turns that off, if it is above ERROR.
-        if entry.level == logging.ERROR and log.level <= entry.level:
-            capture(entry.error, self._sensitive)
+        with masking_events(entry.error, entry.headers):
+            if log.isEnabledFor(entry.level) and not shown:
+                entry.write(text, masked)
+            # Sentry gets errors even if logging is disabled elsewhere. Only this logger's own level (0 unless it is
+            # set) turns that off, if it is above ERROR.
+            if entry.level == logging.ERROR and log.level <= entry.level:
+                capture(entry.error, self._sensitive)
 
     def _admit_and_count(self, entry: _Entry) -> bool:
         """Reports whether the rate limit lets the entry through, and counts it.
@@ -177,12 +186,36 @@ def _has_own_log() -> bool:
 
     A handler that only prints there, as after basicConfig, would repeat what the binary shows.
     """
+    return not all(_prints_to_terminal(handler) for handler in _handlers())
+
+
+def _handlers() -> Iterator[logging.Handler]:
+    """Yields the handlers that get this package's records."""
     logger: logging.Logger | None = log
     while logger is not None:
-        if not all(_prints_to_terminal(handler) for handler in logger.handlers):
-            return True
+        yield from logger.handlers
         logger = logger.parent if logger.propagate else None
-    return False
+
+
+class _JSONLastResort(logging.Handler):
+    """Prints a record to stderr as a line of JSON, unless the program has a handler of its own by then."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if any(handler is not self for handler in _handlers()):
+            return
+        try:
+            level = "WARN" if record.levelno == logging.WARNING else record.levelname  # as the binary spells it
+            line = {"time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(record.created)), "level": level, "msg": f"holdfast: {self.format(record)}"}
+            sys.stderr.write(json.dumps(line) + "\n")
+            sys.stderr.flush()
+        except Exception:  # noqa: BLE001 - as in the handlers of logging
+            self.handleError(record)
+
+
+def default_to_json() -> None:
+    """Replaces the last resort of Python's logging, which would print plain text between the binary's lines of JSON."""
+    if not log.handlers:
+        log.addHandler(_JSONLastResort(logging.WARNING))
 
 
 def _prints_to_terminal(handler: logging.Handler) -> bool:

@@ -9,20 +9,18 @@ import asyncio
 import json
 import os
 import threading
-from collections.abc import Coroutine
-from typing import Any
 
 from ._binary import Command
 from ._call import Call
 from ._health import HealthChecks
-from ._hooks import Hooks, call_hook
+from ._hooks import Hooks
 from ._log import log
+from ._parked import ParkedReports
 from ._process import Line, Process
 from ._protocol import (
     STOP_LINE,
     cancelled_line,
     read_message,
-    read_parked,
     settings_line,
     verdict_line,
 )
@@ -30,9 +28,10 @@ from ._requests import Request
 from ._routing import Queue
 from ._settings import StoreSettings
 from ._threads import Threads
+from ._verdicts import without_shared_discards
 
 _CANCEL_SECONDS = 2  # after the binary's end, how long to wait for the tasks that were cancelled
-_HOOK_SECONDS = 5  # after the binary's end, how long running hooks get before they are cancelled
+_HOOK_SECONDS = 5  # after the binary's end, how long health checks get, and on_parked in a broken program
 
 
 class Sidecar:
@@ -46,9 +45,9 @@ class Sidecar:
         self._hooks = hooks
         self._health_checks = HealthChecks(hooks)
         self._calls: dict[str, tuple[Call, asyncio.Task[None]]] = {}  # by the id of the call's first message
-        self._hook_tasks: set[asyncio.Task[None]] = set()
-        self._on_parked_lock = asyncio.Lock()  # lets one report of a parked message run at a time
-        self._threads = Threads()  # for blocking work, such as hooks that are not async
+        self._checks: set[asyncio.Task[None]] = set()  # the health checks that are running
+        self._parked_reports = ParkedReports(queues, hooks)
+        self._threads = Threads()  # for blocking work
         self._stopping = False
         settings = {name: queue.settings for name, queue in queues.items()}
         self._process = Process(command, settings_line(settings, store, health_check=bool(hooks.health_checks), parked=bool(hooks.on_parked)))
@@ -124,9 +123,11 @@ class Sidecar:
             # Not at once: a call that came in the same read must begin before it can be interrupted.
             self._loop.call_soon(self._cancel, line["cancel"])
         elif "check" in line:  # a health check
-            self._start_hook(self._check(line["check"]))
+            check = self._loop.create_task(self._check(line["check"]))
+            self._checks.add(check)
+            check.add_done_callback(self._checks.discard)
         elif "parked" in line:
-            self._start_hook(self._report_parked(line["parked"]))
+            self._parked_reports.add(line["parked"])
         elif "attached" in line or "away" in line:
             # "attached": all queues are being consumed. "away": a session has failed before that, or five
             # seconds have passed without it.
@@ -148,6 +149,8 @@ class Sidecar:
                 if not self._pending.failure:  # the binary still runs
                     call.log_failures(results, self._submit_mask_request)  # first, because the binary may exit after the last verdict
             finally:  # the verdicts are sent even if the logging fails
+                if len(results) > 1:
+                    results = without_shared_discards(results)
                 lines = [verdict_line(call_id, result, call.is_own_error(result)) for call_id, result in zip(ids, results, strict=True)]
                 self._process.send_now(b"\n".join(lines))  # not queued, since the next handler may crash the process
         finally:
@@ -163,27 +166,18 @@ class Sidecar:
         self._process.send_now(cancelled_line(call_id, error))
         call.log_timeout(error, self._submit_mask_request)
 
-    def _start_hook(self, work: Coroutine[None, None, None]) -> None:
-        task = self._loop.create_task(work)
-        self._hook_tasks.add(task)
-        task.add_done_callback(self._hook_tasks.discard)
-
     async def _check(self, check_id: str) -> None:
         failure = await self._health_checks.failure()
         self._process.send_now(json.dumps({"checked": check_id, "error": failure}).encode())
 
-    async def _report_parked(self, data: dict[str, Any]) -> None:
-        async with self._on_parked_lock:  # or a burst would start a thread for each message
-            for hook in self._hooks.on_parked:
-                with self._hooks.logging_failure("on_parked"):
-                    await call_hook(hook, self._threads, read_parked(data))
-
     async def _end_tasks(self) -> None:
-        """Cancels the calls, whose verdicts nobody can take any more. Hooks get some time, and are cancelled too."""
+        """Cancels the calls, whose verdicts nobody can take any more, and lets the hooks of on_parked finish."""
         await _cancel_all([task for _, task in self._calls.values()])
-        if self._hook_tasks:
-            await asyncio.wait(self._hook_tasks, timeout=_HOOK_SECONDS)
-        await _cancel_all(list(self._hook_tasks))
+        if self._checks:
+            await asyncio.wait(self._checks, timeout=_HOOK_SECONDS)
+        await _cancel_all(list(self._checks))
+        # In a broken program, each hook may wait for a connection that a hung handler never returns.
+        await self._parked_reports.finish(_HOOK_SECONDS if self.broken.done() else None)
 
 
 def _complete(event: "asyncio.Future[None]") -> None:

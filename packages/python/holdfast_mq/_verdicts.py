@@ -7,6 +7,7 @@ replay it.
 
 import math
 import time
+from collections import Counter
 from dataclasses import dataclass, field
 from datetime import timedelta
 from email.utils import mktime_tz, parsedate_tz
@@ -104,6 +105,9 @@ class Result:
     error: BaseException | None = None
     published: list[Publication] = field(default_factory=list)  # the messages that the handler has asked to publish
     reply: bytes = b""  # the answer to a request
+    # Only app.test sets these two.
+    wait: float = 0  # the seconds until the message runs again
+    reason: str = ""  # why it is parked, as in Parked
     _reply_type: str = field(default="", repr=False)  # its content type
     _inbox: dict[str, bool] = field(default_factory=dict, repr=False, compare=False)  # see _inbox_use.py
 
@@ -128,3 +132,13 @@ def deciding_error(error: BaseException) -> BaseException:
 def failed(error: BaseException) -> Result:
     """Returns the result of a handler that has raised error. It keeps a whole group, although one member decides."""
     return Result(verdict=_word_of(deciding_error(error)), error=error)
+
+
+def without_shared_discards(results: list[Result]) -> list[Result]:
+    """Keeps one Discard from dropping several messages of a batch. It was probably meant for one, and has rolled back
+    the work of the others.
+
+    They get Park instead, for which the binary first runs each message of a batch again alone.
+    """
+    discards = Counter(id(result.error) for result in results if result.verdict == "discard")
+    return [failed(Park("Discard was raised for the whole batch")) if discards[id(result.error)] > 1 else result for result in results]

@@ -1,4 +1,4 @@
-"""These need no binary and no library. test/packages has the rest."""
+"""These need the binary, but no broker and no library. test/packages has the rest."""
 
 import asyncio
 import json

@@ -1,8 +1,12 @@
 """What the program's own log gets. The scripted binary masks hunter2."""
 
 import asyncio
+import io
+import json
 import logging
+import logging.handlers
 import os
+from contextlib import redirect_stderr
 from unittest import mock
 
 import holdfast_mq as mq
@@ -15,6 +19,10 @@ PASSWORD = "hunter" + "2"
 
 def connect(*_: object) -> None:
     raise ConnectionError(f"no route to //bob:{PASSWORD}@db")
+
+
+def parked(message_id: str) -> test_successes.Line:
+    return {"parked": {"queue": "q", "message": {"queue": "q", "message_id": message_id, "body": ""}}}
 
 
 class Log(test_successes.WithBinary):
@@ -35,11 +43,55 @@ class Log(test_successes.WithBinary):
 
     def test_without_a_binary_to_mask_it_the_text_is_left_out(self) -> None:
         os.environ["HOLDFAST_BINARY"] += "-missing"
+        self.app.on_stop(lambda: connect())
+
+        async def start_and_stop() -> None:
+            async with self.app:
+                pass
+
+        with self.assertLogs("holdfast_mq") as logs, self.app.recording():
+            asyncio.run(start_and_stop())
+        self.assertEqual(logs.output, ["ERROR:holdfast_mq:a hook of on_stop has failed with ConnectionError"])
+
+    def test_with_json_and_no_handler_each_failure_of_on_parked_is_printed_as_json(self) -> None:
+        self.addCleanup(logging.getLogger("holdfast_mq").handlers.clear)
+        self.app = mq.App(log="json")
         self.app.handler("q")(lambda _: None)
-        self.app.after_message(lambda: connect())
-        with self.assertLogs("holdfast_mq") as logs:
-            self.app.test("q", 1)
-        self.assertEqual(logs.output, ["ERROR:holdfast_mq:a hook of after_message has failed with ConnectionError"])
+        self.app.on_parked(connect)
+        with redirect_stderr(io.StringIO()) as stderr:
+            self.consume(parked("a"), parked("b"))
+        first, second = map(json.loads, stderr.getvalue().splitlines())
+        self.assertRegex(f"{first['level']} {first['msg']}", r"(?s)^ERROR .* for message 'a' of q .*//bob:xxxxx@db")
+        self.assertEqual((second["level"], second["msg"]), ("WARN", "holdfast: a hook of on_parked has failed for message 'b' of q with ConnectionError"))
+
+        own = logging.handlers.BufferingHandler(9)
+        logging.root.addHandler(own)
+        self.addCleanup(logging.root.removeHandler, own)
+        with redirect_stderr(io.StringIO()) as stderr:
+            self.consume(parked("c"))
+        self.assertEqual((stderr.getvalue(), len(own.buffer)), ("", 1))
+
+    def test_a_stop_waits_for_each_on_parked_but_not_for_one_that_hangs(self) -> None:
+        self.app.handler("q")(lambda _: None)
+        reported = []
+
+        @self.app.on_parked
+        async def report(parked: mq.Parked) -> None:
+            if parked.message.id == "hangs":
+                await asyncio.Event().wait()
+            reported.append(parked.message.id)
+
+        with mock.patch("holdfast_mq._sidecar._HOOK_SECONDS", 0), mock.patch("holdfast_mq._parked._HOOK_SECONDS", 0.5), self.assertLogs("holdfast_mq") as logs:
+            self.consume(parked("a"), parked("hangs"), parked("b"))
+        self.assertEqual(reported, ["a", "b"])
+        self.assertIn("for message 'hangs' of q with TimeoutError", logs.output[0])
+
+    def test_a_broken_program_names_the_messages_whose_on_parked_it_gives_up(self) -> None:
+        self.app.handler("q")(lambda _: None)
+        self.app.on_parked(lambda _: asyncio.Event().wait())
+        with mock.patch("holdfast_mq._sidecar._HOOK_SECONDS", 0), self.assertLogs("holdfast_mq") as logs:
+            self.consume(parked("a"), {"broken": "a call hangs"})
+        self.assertIn("on_parked was given up for message 'a' of q", logs.output[-1])
 
     def test_a_traceback_begins_at_the_handler_and_a_verdict_has_none(self) -> None:
         def bug(_: str) -> None:

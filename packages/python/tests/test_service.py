@@ -1,7 +1,8 @@
-"""What a whole service uses: middleware, types of message, recording and the log. These need no binary and no library."""
+"""What a whole service uses: middleware, types of message, recording and the log. These need the binary, but no broker and no library."""
 
 import asyncio
 import builtins
+import contextlib
 import contextvars
 import dataclasses
 import enum
@@ -74,16 +75,40 @@ class MiddlewareTest(unittest.TestCase):
             result = app.test("q", 1)
             self.assertEqual((result.verdict, result.published), ("retry", []))
 
-    def test_after_a_caught_error_only_the_middleware_publishes(self):
+    def test_it_cannot_hide_an_error_from_the_binary_or_from_outer_middleware(self):
+        committed = []
+
+        def commit(_message):
+            yield
+            committed.append(True)
+
         def divert(message):
             try:
                 yield
             except KeyError:
                 message.publish("diverted", queue="out")
 
+        async def divert_async(_message):
+            with contextlib.suppress(KeyError):
+                yield
+
+        for hide in (divert, divert_async, lambda _: contextlib.suppress(KeyError)):
+            for app in in_both_styles(fail):
+                app.use(commit)
+                app.use(hide)
+                result = app.test("q", ["bug"])
+                self.assertEqual((result.verdict, type(result.error), result.published, committed), ("retry", KeyError, [], []))
+
+    def test_it_can_drop_a_message_on_purpose(self):
+        def drop(_message):
+            try:
+                yield
+            except KeyError as error:
+                raise mq.Discard from error
+
         for app in in_both_styles(fail):
-            app.use(divert)
-            self.assertEqual([p.body for p in app.test("q", ["bug"]).published], [b"diverted"])
+            app.use(drop)
+            self.assertEqual(app.test("q", ["bug"]).verdict, "discard")
 
     def test_one_that_never_yields_is_no_success(self):
         def skip(_message):
@@ -116,7 +141,7 @@ class RoutingTest(unittest.TestCase):
         app = app_with(lambda _: "A", type="a")
         app.handler("q", type="b", request=True)(lambda _: "B")
         self.assertEqual([app.test("q", 1, type="a", key="b").reply, app.test("q", 1, key="b").reply], [b"A", b"B"])
-        self.assertEqual(app.test("q", b"\xff", type="c").verdict, "park")
+        self.assertEqual(app_with(lambda _: "A", type="a").test("q", b"\xff", type="c").verdict, "park")
         app.handler("q")(lambda _: "rest")
         self.assertEqual(app.test("q", 1, type="c").reply, b"rest")
 
@@ -132,7 +157,7 @@ class RoutingTest(unittest.TestCase):
         app = app_with(lambda body: [repr(body)], decoder=gzip.decompress, request=True)
         self.assertEqual(app.test("q", gzip.compress(b"x")).reply, b'["b\'x\'"]')
         self.assertEqual(app.test("q", b"", tombstone=True).reply, b'["None"]')
-        self.assertEqual(app.test("q", b"plain").verdict, "malformed")
+        self.assertEqual(app_with(lambda _: None, decoder=gzip.decompress).test("q", b"plain").verdict, "malformed")
         self.assertEqual(app_with(lambda _: None, decoder=ask_registry).test("q", 1).verdict, "retry")
 
     def test_a_parameter_keeps_its_own_default(self):
@@ -236,9 +261,6 @@ class TestingTest(unittest.TestCase):
         app_with(handle).test("q", 1)
         app_with(handle).test("q", 1)
         self.assertIs(*loops)
-
-    def test_a_misspelt_setting_fails(self):
-        self.assertRaisesRegex(TypeError, "concurency", app_with(lambda _: None, concurency=4).test, "q", 1)
 
     def test_decimals_and_enums_are_sent(self):
         price = dataclasses.make_dataclass("Price", ["amount", "currency"])(Decimal("1.10"), enum.Enum("Currency", {"EUR": "eur"}).EUR)

@@ -8,6 +8,7 @@ import os
 import sys
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -137,7 +138,7 @@ class Publishing(WithBinary):
         messages: list[mq.Message] = []
         self.app.handler("q")(lambda _, message: messages.append(message))
         self.app.on_parked(lambda parked: messages.append(parked.message))
-        self.consume({"parked": {"message": {"body": ""}}}, call("q", "1"))
+        self.consume({"parked": {"queue": "q", "message": {"body": ""}}}, call("q", "1"))
         self.assertEqual(len(messages), 2)
         for message in messages:
             self.assertRaises(RuntimeError, message.publish, "late", queue="out")
@@ -193,15 +194,30 @@ class Verdicts(WithBinary):
 
         for middleware in (commit, commit_async):
             for handler in both_kinds(lambda *_: None):
-                app = mq.App()
-                app.use(middleware)
-                app.handler("q")(handler)
-                self.assertEqual(app.test("q", 1).verdict, "retry")
+                self.app = mq.App()
+                self.app.use(middleware)
+                self.app.handler("q")(handler)
+                self.assertEqual(self.verdicts(call("q", "1")), ["retry"])
+
+    def test_an_error_that_middleware_catches_fails_the_whole_batch(self) -> None:
+        self.app.use(lambda _: suppress(KeyError))
+        self.app.handler("q", batch=9)(lambda _: fail(KeyError()))
+        self.assertEqual(self.verdicts(call("q", "1", "2")), ["retry", "retry"])
+
+    def test_one_discard_drops_only_one_message(self) -> None:
+        for queue in ("raised", "alone"):
+            self.app.handler(queue, batch=9)(lambda _: fail(mq.Discard("secret")))
+        self.app.handler("returned", batch=9)(lambda _: [mq.Discard(), mq.Discard, None])
+        got = self.verdicts(call("raised", "1", "2"), call("alone", "1"), call("returned", "1", "2", "3"))
+        self.assertEqual(got, ["park", "park", "discard", "discard", "discard", "done"])
+        self.assertNotIn("secret", json.dumps([line for line in self.heard("verdict") if line["verdict"] == "park"]))
 
     def test_tracing_hides_no_failure(self) -> None:
         self.app.handler("q")(lambda _: fail(KeyError()))
         with mock.patch.dict(sys.modules, {name: mock.MagicMock() for name in ("opentelemetry", "opentelemetry.trace", "sentry_sdk")}):
-            self.assertEqual(self.app.test("q", 1, trace={"traceparent": "x"}).verdict, "retry")
+            line = call("q", "1")
+            line["messages"][0]["trace"] = {"traceparent": "x"}
+            self.assertEqual(self.verdicts(line), ["retry"])
 
     def test_a_body_that_is_not_decoded_stays(self) -> None:
         self.app.handler("away", decoder=partial(fail, ConnectionError()))(lambda _: None)
@@ -213,4 +229,4 @@ class Verdicts(WithBinary):
         for other in (KeyError, mq.Retry, mq.Busy, mq.Outage, mq.Hold, mq.Park, mq.Malformed):
             group = builtins.ExceptionGroup("", [mq.Discard(), builtins.ExceptionGroup("", [mq.Discard(), other()])])
             self.app.handler(other.__name__)(both_kinds(partial(fail, group))[0])
-            self.assertNotIn(self.app.test(other.__name__, 1).verdict, ("done", "discard"))
+            self.assertNotIn(self.verdicts(call(other.__name__, "1"))[0], ("done", "discard"))

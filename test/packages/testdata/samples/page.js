@@ -52,6 +52,7 @@ test("logs", async () => {
   const [error, logged] = spy();
   const [tellSupport, told] = spy();
   const logger = { error };
+  // sample: such as pino()
   // sample: tellSupport(
   await app.handler("bad/orders", { declare: true }, () => new Park("negative")).start();
   const id = await app.publish(1, { queue: "bad/orders" });

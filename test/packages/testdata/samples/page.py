@@ -10,7 +10,7 @@ from urllib.request import urlopen
 
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
-from holdfast_mq import App, Message, Park
+from holdfast_mq import App, Message, Park, Parked
 from pydantic import BaseModel
 from sqlalchemy import create_engine, text
 
@@ -82,6 +82,18 @@ class Samples(unittest.TestCase):
         app.handler("q")(self.decline)
         # sample: except CardDeclined
         self.assertEqual(app.test("q", 1).verdict, "park")
+
+    def test_on_parked(self):
+        app = App()
+        app.handler("q", backoff=[])(self.decline)
+        told = []
+
+        def tell_support(*facts):
+            told.append(facts[:2])
+
+        # sample: @app.on_parked
+        app.test("q", 1, id="7")
+        self.assertEqual(told, [("7", "exhausted")])
 
     def decline(self, _):
         raise CardDeclined

@@ -9,7 +9,10 @@ type Source =
       postfixId?: undefined;
       serializer?: Serializer;
       deserializer?: Deserializer;
-      /** If false, an event is done only at its `ack`. Without one, it keeps its place in `concurrency` until `timeout`, and is then retried. */
+      /**
+       * If false, an event is done only at its `ack`, and is retried if none comes by the `timeout`. If true, it is done when its handler returns.
+       * By default, an event whose handler takes the channel waits for its `ack`, and is parked if none comes.
+       */
       noAck?: boolean;
     }
   /** Replaces Transport.KAFKA: each pattern is a topic. As in NestJS, the group's name ends in `postfixId`, "-server" by default. */

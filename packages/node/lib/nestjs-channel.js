@@ -10,6 +10,7 @@ const { Park, Retry } = require("./verdicts");
 /** The channel of one message. It is "settled" after its first ack or nack. */
 class Channel {
   isSettled = false;
+  isTaken = false; // the program has asked the context for it
   /** @type {Error | undefined} the Retry or Park of a nack */
   rejection;
   /** @type {() => void} called at the first ack or nack */
@@ -40,7 +41,7 @@ class Channel {
   reject = (delivery, requeue) => this.nack(delivery, false, requeue);
 
   /**
-   * Resolves at the first ack or nack, and rejects at the call's timeout.
+   * Resolves at the first ack or nack, or at the call's timeout.
    * @type {(signal: AbortSignal) => Promise<void>}
    */
   async settlement(signal) {
@@ -50,7 +51,6 @@ class Channel {
       signal.addEventListener("abort", resolve);
       if (signal.aborted) resolve(undefined);
     });
-    if (!this.isSettled) throw new Error("the handler has returned, but has not called ack or nack in time");
   }
 
   /** @param {boolean} requeue */

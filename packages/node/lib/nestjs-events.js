@@ -18,6 +18,16 @@ const { Malformed, Verdict } = require("./verdicts");
 const parser = new KafkaParser();
 const envelopeFields = new Set(["pattern", "data", "id"]);
 
+/** An RmqContext that notes whether the program has taken its channel, which is a sign that it acknowledges by hand. */
+class WatchedRmqContext extends RmqContext {
+  /** @override */
+  getChannelRef() {
+    const channel = super.getChannelRef();
+    channel.isTaken = true;
+    return channel;
+  }
+}
+
 /**
  * Reads a record as Transport.KAFKA does. The pattern is the topic.
  * @type {(message: Message) => Event}
@@ -128,7 +138,7 @@ function rmqContext(message, pattern) {
   const delivery = { content: body, fields: { exchange, routingKey: key, redelivered }, properties: propertiesOf(message) };
   const channel = new Channel(delivery.fields, (verdict) => addFailure(context, verdict));
   /** @type {RmqContext} */
-  const context = new RmqContext([delivery, channel, pattern]);
+  const context = new WatchedRmqContext([delivery, channel, pattern]);
   return { channel, context: Object.assign(context, { message }) };
 }
 

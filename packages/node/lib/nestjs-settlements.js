@@ -8,20 +8,42 @@
 // A message is an event, or a request whose caller waits for a reply.
 
 const { callHandler } = require("./nestjs-failures");
+const { Unacknowledged } = require("./verdicts");
 
 /** @import { App } from "./app" */
 /** @import { Message } from "../index" */
 /** @import { Channel } from "./nestjs-channel" */
 /** @import { Event } from "./nestjs-events" */
 
-const returnsEarly = "returns before its ack or nack, so a crash can lose a message";
+const chooseNoAck =
+  "the handler uses the channel, but has returned and never called ack or nack. " +
+  "Give HoldfastServer noAck: false if such an event has failed and should be retried, or noAck: true if it is done";
 
-/** Implements noAck: false, with which an event is done only at its ack. */
-class RequiredSettlements {
+/**
+ * With noAck: false, each event waits for its settlement, and with noAck: true it is done when its handler returns.
+ * Without the option, it waits if its handler has taken the channel, or has acknowledged an earlier event.
+ */
+class Settlements {
   /** @type {WeakMap<object, Channel>} by the object delivery.fields, which even a shallow copy of a delivery shares */
   #channels = new WeakMap();
   /** @type {Set<Channel>} those of the events that are running, oldest first */
   #running = new Set();
+  /** @type {WeakSet<Function>} the handlers that are known to settle their events by hand */
+  #settlingHandlers = new WeakSet();
+  #noAck;
+  #app;
+  #logger;
+
+  /**
+   * @param {boolean | undefined} noAck
+   * @param {App} app
+   * @param {{ warn(text: string): void, error(text: string): void }} logger
+   */
+  constructor(noAck, app, logger) {
+    this.#noAck = noAck;
+    this.#app = app;
+    this.#logger = logger;
+  }
 
   /**
    * Lets a channel settle other messages too. amqplib has one channel for all messages, so a service may keep the
@@ -44,54 +66,20 @@ class RequiredSettlements {
    * Resolves when the event is done.
    * @type {(handler: Function, event: Event, message: Message) => Promise<void>}
    */
-  async handle(handler, { data, context, channel }, message) {
-    if (!channel) throw new TypeError("this event has no channel for its ack");
+  async handle(handler, { data, context, channel, pattern }, message) {
+    if (!channel) return callHandler(handler, data, context); // a Kafka event cannot be acknowledged by hand
     this.#running.add(channel);
     try {
       await callHandler(handler, data, context);
-      await channel.settlement(message.signal); // throws if the call times out first
+      const mustWait = this.#noAck === false || this.#settlingHandlers.has(handler) || (this.#noAck === undefined && channel.isTaken);
+      if (mustWait) await this.#awaitSettlement(channel, message.signal);
     } finally {
       this.#running.delete(channel);
+      // A handler may take the channel only where its work has succeeded. One that only ever calls nack proves nothing.
+      if (this.#noAck === undefined && channel.isSettled && !channel.rejection) this.#settlingHandlers.add(handler);
     }
     if (channel.rejection) throw channel.rejection;
-  }
-}
-
-/**
- * Implements the default, with which an event is done when its handler has returned.
- *
- * Some handlers return first, and ack or nack when their work has ended. Such a handler is recognised only at its first
- * late settlement, when that event already counts as done. Its later events then wait for their settlement.
- */
-class LateSettlements {
-  /** @type {WeakSet<Function>} the handlers that have once settled a message after they had returned */
-  #lateHandlers = new WeakSet();
-  #hasAdvisedNoAck = false;
-  #app;
-  #logger;
-
-  /**
-   * @param {App} app
-   * @param {{ warn(text: string): void, error(text: string): void }} logger
-   */
-  constructor(app, logger) {
-    this.#app = app;
-    this.#logger = logger;
-  }
-
-  /**
-   * Resolves when the event is done.
-   * @type {(handler: Function, event: Event, message: Message) => Promise<void>}
-   */
-  async handle(handler, event, message) {
-    const { data, context, channel, pattern } = event;
-    await callHandler(handler, data, context);
-    if (!channel) return; // a Kafka event has none, and cannot be acknowledged by hand
-    if (this.#lateHandlers.has(handler)) await channel.settlement(message.signal);
-    if (channel.rejection) throw channel.rejection;
-    // A handler that acks by hand probably expects that an event without an ack comes again, so say once that it won't.
-    if (channel.isSettled && !this.#hasAdvisedNoAck) this.#adviseNoAck(pattern, "calls ack, but an event that it does not acknowledge counts as done too");
-    this.#watch(handler, channel, message, () => this.#adviseNoAck(pattern, returnsEarly));
+    this.#watch(handler, channel, message, pattern);
   }
 
   /**
@@ -100,31 +88,33 @@ class LateSettlements {
    * @type {(handler: Function, event: Event, message: Message) => void}
    */
   watchRequest(handler, { channel, pattern }, message) {
-    if (channel) this.#watch(handler, channel, message, () => this.#warn(pattern, `${returnsEarly}: return the promise of its work`));
+    if (channel) this.#watch(handler, channel, message, pattern);
+  }
+
+  /** @type {(channel: Channel, timeout: AbortSignal) => Promise<void>} */
+  async #awaitSettlement(channel, timeout) {
+    const hasReturnedInTime = !timeout.aborted;
+    await channel.settlement(timeout);
+    if (channel.isSettled) return;
+    // Only the option tells whether the work has failed. A retry could repeat work that has succeeded.
+    if (this.#noAck === undefined && hasReturnedInTime) throw new Unacknowledged(chooseNoAck);
+    throw new Error("the handler has returned, but has not called ack or nack in time");
   }
 
   /**
-   * Prepares for a settlement that comes after the message has counted as done. It is too late for a retry then, so a
-   * nack publishes the message again. Nothing happens if the channel is settled already.
-   * @type {(handler: Function, channel: Channel, message: Message, warn: () => void) => void}
+   * Prepares for a settlement that comes after the message has counted as done, from a handler that has shown no sign
+   * of it before it returned. It is too late for a retry then, so a nack publishes the message again. Nothing happens
+   * if the channel is settled already.
+   * @type {(handler: Function, channel: Channel, message: Message, pattern: string) => void}
    */
-  #watch(handler, channel, message, warn) {
+  #watch(handler, channel, message, pattern) {
     channel.onSettled = () => {
-      if (!this.#lateHandlers.has(handler)) warn();
-      this.#lateHandlers.add(handler);
+      if (!this.#settlingHandlers.has(handler)) {
+        this.#logger.warn(`holdfast: the handler of ${JSON.stringify(pattern)} returns before its ack or nack, so a crash can lose a message: return the promise of its work`);
+      }
+      this.#settlingHandlers.add(handler);
       if (channel.rejection) void this.#publishAgain(message);
     };
-  }
-
-  /** @type {(pattern: string, fault: string) => void} */
-  #adviseNoAck(pattern, fault) {
-    this.#hasAdvisedNoAck = true;
-    this.#warn(pattern, `${fault}: give HoldfastServer the option noAck: false, and acknowledge in each handler`);
-  }
-
-  /** @type {(pattern: string, text: string) => void} */
-  #warn(pattern, text) {
-    this.#logger.warn(`holdfast: the handler of ${JSON.stringify(pattern)} ${text}`);
   }
 
   /** @param {Message} message */
@@ -137,4 +127,4 @@ class LateSettlements {
   }
 }
 
-module.exports = { LateSettlements, RequiredSettlements };
+module.exports = { Settlements };

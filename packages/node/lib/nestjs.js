@@ -11,7 +11,7 @@ const { App } = require("./app");
 const { deserializedEvent, kafkaEvent, queueEvent } = require("./nestjs-events");
 const { observeExceptions } = require("./nestjs-failures");
 const { Request } = require("./nestjs-requests");
-const { LateSettlements, RequiredSettlements } = require("./nestjs-settlements");
+const { Settlements } = require("./nestjs-settlements");
 const { Discard, Park } = require("./verdicts");
 
 /** @import { Message } from "../index" */
@@ -42,9 +42,7 @@ const noRepliesOnKafka = "requests beside events are answered only on RabbitMQ";
 class HoldfastServer extends Server {
   #app;
   #lifetime;
-  #lateSettlements; // by default, an event is done when its handler returns
-  /** @type {RequiredSettlements | undefined} with noAck: false, an event is done only at its ack */
-  #requiredSettlements;
+  #settlements;
   #logger = new Logger("Holdfast");
 
   /**
@@ -64,13 +62,12 @@ class HoldfastServer extends Server {
     observeExceptions(); // NestJS would hide a handler's error from us
     App.logOf(app).defaultTo(this.#logger); // unless the app has a logger of its own
     this.#app = app;
-    this.#lateSettlements = new LateSettlements(app, this.#logger);
     this.#lifetime = lifetimes.get(app) ?? { beforeStart: [] };
     lifetimes.set(app, this.#lifetime);
 
     // "-server" is what NestJS appends to the group's name, so a service that switches to Holdfast keeps its offsets.
     const { queue, groupId, postfixId = "-server", serializer, deserializer, noAck, ...settings } = options;
-    if (noAck === false) this.#requiredSettlements = new RequiredSettlements();
+    this.#settlements = new Settlements(noAck ?? undefined, app, this.#logger);
     this.initializeSerializer({ serializer });
     this.transportId = queue ? Transport.RMQ : Transport.KAFKA;
     if (queue) {
@@ -152,7 +149,7 @@ class HoldfastServer extends Server {
    */
   async #dispatch(event, message) {
     const handler = this.#handlerOf(event.pattern);
-    if (event.channel) this.#requiredSettlements?.share(event.channel); // so that it can ack other messages too
+    if (event.channel) this.#settlements.share(event.channel); // so that it can ack other messages too
     if (event.requestId !== undefined) {
       const request = new Request(this.#app, message, this.serializer);
       // open makes sure that the caller gets an error reply if anything fails from here on.
@@ -160,7 +157,7 @@ class HoldfastServer extends Server {
       const isAnswerable = !whyUnanswerable;
       if (isAnswerable && handler) {
         await request.answer(this, handler, event);
-        return this.#lateSettlements.watchRequest(handler, event, message);
+        return this.#settlements.watchRequest(handler, event, message);
       }
       if (isAnswerable) {
         await request.refuseUnknownPattern(event.requestId);
@@ -170,7 +167,7 @@ class HoldfastServer extends Server {
       if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${whyUnanswerable}`);
     }
     if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(event.pattern.slice(0, maxQuotedLength))}`);
-    return (this.#requiredSettlements ?? this.#lateSettlements).handle(handler, event, message);
+    return this.#settlements.handle(handler, event, message);
   }
 
   /**

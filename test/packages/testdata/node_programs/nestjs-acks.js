@@ -56,17 +56,40 @@ function rules() {
     assert.deepEqual(await verdicts, ["park", "done", "done", "retry"]);
   });
 
-  for (const [name, handle, count] of [["an ack", (_, context) => ack(context), 1], ["a late ack", later(ack), 1], ["no ack", () => {}, 0]]) {
-    test(`without the option, ${name} gets ${count} warnings`, async (t) => {
-      const { run, warnings } = await withoutBroker(t, {}, handle);
-      for (let i = 0; i < 3; i++) {
-        assert.equal(await run(), "done");
-        await nextTurn();
-      }
-      assert.equal(warnings.length, count);
-      for (const text of warnings) assert.match(text, /"placed".*noAck: false/);
+  const takesChannel = (_, context) => void context.getChannelRef();
+  const takesAndAcksLater = (data, context) => takesChannel(data, context) ?? later(ack)(data, context);
+  for (const [name, noAck, handle, verdict] of [
+    ["no channel", undefined, () => {}, "done"],
+    ["an ack", undefined, (_, context) => ack(context), "done"],
+    ["a late ack", undefined, takesAndAcksLater, "done"],
+    ["a channel without an ack", undefined, takesChannel, "park"],
+    ["a channel without an ack", true, takesChannel, "done"],
+    ["a channel without an ack", false, takesChannel, "retry"],
+    ["a handler that is out of time", undefined, (data, context) => takesChannel(data, context) ?? once(context.message.signal, "abort"), "retry"],
+  ]) {
+    test(`with noAck ${noAck}, ${name} means ${verdict}`, async (t) => {
+      const { run, warnings } = await withoutBroker(t, { noAck, timeout: verdict === "done" ? "1m" : "1s" }, handle);
+      assert.equal(await run(), verdict);
+      assert.deepEqual(warnings, []);
     });
   }
+
+  test("without the option, a handler that has acknowledged once must always", async (t) => {
+    const { run } = await withoutBroker(t, { timeout: "1s" }, (succeeds, context) => succeeds && ack(context));
+    assert.deepEqual([await run(true), await run(false)], ["done", "park"]);
+  });
+
+  test("without the option, a handler that takes the channel only to nack need not acknowledge", async (t) => {
+    const { run } = await withoutBroker(t, {}, (succeeds, context) => succeeds || nack(context, true));
+    assert.deepEqual([await run(false), await run(true)], ["retry", "done"]);
+  });
+
+  test("a handler that takes the channel only after it has returned gets one warning", async (t) => {
+    const { run, warnings } = await withoutBroker(t, {}, later(ack));
+    for (let i = 0; i < 3; i++) assert.equal(await run(), "done");
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /"placed" returns before its ack/);
+  });
 
   test("without the option, a handler that was late once is waited for", async (t) => {
     const { run } = await withoutBroker(t, { noAck: true }, (fails, context) => void setImmediate(() => (fails ? nack(context, false) : ack(context))));
@@ -130,6 +153,25 @@ function withheld() {
     await app.stop();
     assert.equal(parked.length, 1);
     assert.match(parked[0], /has not called ack or nack/);
+  });
+
+  test("without the option, an event whose ack is withheld is parked at its first attempt", async (t) => {
+    const saved = [];
+    const parked = [];
+    const app = new App().onParked(({ message, error }) => parked.push({ n: JSON.parse(message.body).data, attempt: message.attempt, error }));
+    const handle = t.mock.fn((n, context) => {
+      const channel = context.getChannelRef();
+      if (n % 5 === 0) return;
+      saved.push(n);
+      channel.ack(context.getMessage());
+    });
+    await serve(t, "unsure", [[handle, event]], { noAck: undefined, timeout: "2s" }, app);
+    await emitAll(t, "unsure");
+    await eventually(() => saved.length + parked.length >= numbers.length);
+    await app.stop();
+    assert.equal(handle.mock.callCount(), numbers.length);
+    assert.deepEqual(parked.map(({ n }) => n).toSorted((a, b) => a - b), [0, 5, 10, 15, 20]);
+    for (const { attempt, error } of parked) assert.match(`${attempt} ${error}`, /^1 [^]*noAck: false.*noAck: true/);
   });
 
   test("a request needs no ack", async (t) => {

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -9,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -21,7 +19,6 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
@@ -33,6 +30,7 @@ import (
 // authenticator finds out who has sent a request.
 type authenticator struct {
 	Access
+	local    localUsers                    // who is admitted if there is no login
 	memos    failures.Memos                // the store's expiring records, which hold the sessions and the personal tokens
 	provider atomic.Pointer[oidc.Provider] // nil until the OpenID provider has answered once
 
@@ -63,27 +61,6 @@ func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
 		}
 	}
 	return nil, errSignIn
-}
-
-// authenticateLocal handles the requests to a console without a login. It makes everybody on this machine an admin, and
-// refuses the rest.
-//
-// A loopback address does not prove enough. A web page from anywhere can make its own name resolve to 127.0.0.1 (DNS
-// rebinding), so the Host header must be local too. And a proxy on this machine may be open to the world, so a request
-// must show no sign of one.
-func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
-	host, _, err := net.SplitHostPort(r.Host)
-	if err != nil {
-		host = strings.Trim(r.Host, "[]")
-	}
-	forwarded := slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip", "Via"},
-		func(name string) bool { return len(r.Header.Values(name)) > 0 })
-	isLocal := remoteAddr(r).IsLoopback() && address.Loopback(host)
-	isProxied := forwarded || !r.ProtoAtLeast(1, 1) // by default, nginx shows itself only by speaking HTTP/1.0
-	if !isLocal || isProxied {
-		return nil, httpErrorf(http.StatusForbidden, "this console has no login, so it only answers on localhost: configure tokens, OpenID Connect or a proxy")
-	}
-	return &principal{Name: cmp.Or(a.Local, "local"), Via: viaMachine, Permissions: []Permission{{Role: Admin}}}, nil
 }
 
 // remoteAddr returns the client's address in the form that network prefixes match: IPv4 as such, and IPv6 without a

@@ -68,8 +68,13 @@ type Access struct {
 	// Ask is whom people should ask for a role, as in "#ops on Slack".
 	Ask string
 
-	// Local is the name in the audit log if nobody has to sign in. The default is "local".
+	// Local is the name in the audit log for the user who runs the console, if nobody has to sign in. The default is
+	// "local".
 	Local string
+
+	// AllLocalUsers makes every user of this machine an admin, if nobody has to sign in. Only Linux tells users apart, so
+	// other systems always admit them all.
+	AllLocalUsers bool
 }
 
 // Permission is a role for some source queues, which are the queues that services consume. It covers either those that

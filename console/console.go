@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ type Config struct {
 	TraceURL TraceURL
 
 	// Access says who may use it. If it names no way to sign in, the console only answers requests from this machine.
+	// On Linux they must also come from the user who runs it, from root, or from a member of the group holdfast.
 	Access Access
 
 	// Brokers let the console show backlogs, consumers and held messages. It asks the brokers only while somebody uses
@@ -141,6 +143,7 @@ func Handler(config Config) (http.Handler, error) {
 		config.Look = func() Look { return Look{} }
 	}
 	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
+	c.auth.local = localUsers{owner: os.Geteuid(), group: localGroup}
 	// Access.Check has already found that there are no errors.
 	c.teams = c.Access.indexTeams(&configErrors{})
 	c.warnOfLikelyMistakesInAccess()

@@ -18,6 +18,9 @@ import (
 // ErrUnknownToken is the answer to a wrong or missing token.
 var ErrUnknownToken = errors.New("serve does not know this consumer's token")
 
+// ErrNotAdmitted is the answer to a consumer that may not report, as to another user of a console without a login.
+var ErrNotAdmitted = errors.New("serve does not admit this consumer")
+
 // Client posts a consumer's reports to serve, Holdfast's monitoring server.
 type Client struct {
 	url, broker, token string
@@ -89,6 +92,8 @@ func readAnswer(response *http.Response) (Answer, error) {
 	switch {
 	case response.StatusCode == http.StatusUnauthorized:
 		return Answer{}, ErrUnknownToken
+	case response.StatusCode == http.StatusForbidden && answer.Error != "":
+		return Answer{}, fmt.Errorf("%w (status 403): %.400s", ErrNotAdmitted, answer.Error)
 	case response.StatusCode != http.StatusOK:
 		return Answer{}, fmt.Errorf("serve answered with status %d: %.300s", response.StatusCode, cmp.Or(answer.Error, "check its URL"))
 	case err != nil || answer.IntervalSeconds <= 0 || answer.Rate < 0:

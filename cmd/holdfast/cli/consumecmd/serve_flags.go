@@ -47,6 +47,8 @@ func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve hol
 		switch answer, err := client.Check(ctx, broker.QueueName(ctx, b, q.name), q.brokerID); {
 		case errors.Is(err, report.ErrUnknownToken):
 			return fmt.Errorf("%w: set HOLDFAST_SERVE_TOKEN to one with the role reporter", err)
+		case errors.Is(err, report.ErrNotAdmitted):
+			problems = errors.Join(problems, fmt.Errorf("the consumer of %s cannot report to serve: %w", q.name, err))
 		case err != nil && serve.Required:
 			problems = errors.Join(problems, fmt.Errorf("the consumer of %s would take no messages, because it cannot report to serve: %w", q.name, err))
 		case err != nil:

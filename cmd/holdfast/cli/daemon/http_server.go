@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/peeruser"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
@@ -67,7 +68,7 @@ func StartServer(flag, what, addr string, handler http.Handler, logger *slog.Log
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	}
 	s := &Server{
-		server: &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute},
+		server: &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, ConnContext: peeruser.ConnContext},
 		ended:  make(chan struct{}), URL: "http://" + listener.Addr().String() + "/",
 	}
 	logger.Info("holdfast: serving "+what, "address", listener.Addr().String())

@@ -107,7 +107,7 @@ func (f *Flags) Run(ctx context.Context, env Env) (err error) {
 // startConsole serves the web console on a free port of this machine, until stop is called.
 func startConsole(user string, demoBroker *demo.Embedded, store *failures.Store) (url string, stop func(), err error) {
 	pages, err := console.Handler(console.Config{
-		Store: store, Name: "demo", Access: console.Access{Local: user},
+		Store: store, Name: "demo", Access: console.Access{Local: user, AllLocalUsers: true}, // its messages are made up
 		Brokers: []console.Broker{demo.ConsoleBroker(demoBroker)},
 	})
 	if err != nil {

@@ -167,7 +167,12 @@ func (s *hidingSite) setPolicyAsOlderRelease() {
 func (s *hidingSite) request(h http.Handler, method, path string, form url.Values) (status int, text string) {
 	ctx, leave := context.WithCancel(s.Context())
 	defer leave()
-	r := httptest.NewRequestWithContext(ctx, method, "/"+path+"?"+form.Encode(), strings.NewReader(form.Encode()))
+	if strings.HasSuffix(path, "export") {
+		path += "?without_hidden=true&"
+	} else {
+		path += "?"
+	}
+	r := httptest.NewRequestWithContext(ctx, method, "/"+path+form.Encode(), strings.NewReader(form.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	r.Header.Set("Authorization", "Bearer "+secretOf("admin"))
 	out := httptest.NewRecorder()

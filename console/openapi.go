@@ -274,6 +274,7 @@ var parameterSpecs = map[string]parameter{
 	"include_held":    {"boolean", "Also replay the messages that are held after their last attempt. The default is true, unless the filter has upto: or place:"},
 	"accept_wrappers": {"boolean", "Also send dead letters without an origin that look like a wrapper around the real message. Only if a person sees the preview"},
 	"accept_overflow": {"boolean", "Do not stop if the copies may push live messages out of a queue with a length limit"},
+	"without_hidden":  {"boolean", "Export messages without their hidden values, and do not fail. They cannot be imported"},
 	"accept_risk":     {"strings", "The code of a risk to accept, as a refusal names it"},
 	"release":         {"string", "The release that is deployed"},
 	"no_trial":        {"boolean", "Send all at once, and do not stop if they fail. Only for admins"},

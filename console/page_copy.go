@@ -164,11 +164,11 @@ func (rc *requestContext) copyBanner() *copyBanner {
 // have arrived.
 func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete+b.Newer > 0 || b.Problem != "" }
 
-// refuseFormOfEarlierCopy refuses a form that was opened on an earlier copy, as before a restart. Each copy numbers its
-// messages and plans anew, so the form could act on other messages than the user has seen.
+// refuseFormOfEarlierCopy refuses a form that was opened on an earlier copy, as before a restart. Its filter or its plan
+// could mean other messages than the user has seen.
 func (rc *requestContext) refuseFormOfEarlierCopy() error {
 	if id := rc.params.text("copy"); id != "" && id != rc.copyID {
-		return httpErrorf(http.StatusConflict, "nothing was done: the console has begun a new copy since you opened that page, so its numbers may now mean other messages. Find the message again")
+		return httpErrorf(http.StatusConflict, "nothing was done: the console has begun a new copy since you opened that page. Find the message again")
 	}
 	return nil
 }

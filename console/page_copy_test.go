@@ -33,7 +33,7 @@ func consoleOnCopy(t *testing.T, b *membroker.Broker) http.Handler {
 	find := func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: "dead"}}, nil
 	}
-	m, err := failures.NewMirror(t.Context(), s, failures.MirrorConfig{Broker: "main", Driver: b, Find: find})
+	m, err := failures.NewMirror(t.Context(), s, failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: b, Find: find})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func consoleOnCopy(t *testing.T, b *membroker.Broker) http.Handler {
 	running.Go(func() { _ = m.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	testenv.Eventually(t, time.Minute, "the end of the read", func() bool { return !m.Status().Reading })
-	handler, err := Handler(Config{Store: s, Mirror: m})
+	handler, err := Handler(Config{Access: allLocalUsers, Store: s, Mirror: m})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestAnInvalidRequestStartsNoReadOfDeadLetters(t *testing.T) {
 	t.Cleanup(db.Close)
 	s.store = failures.New(db)
 	findNothing := func(context.Context) ([]failures.MirrorSource, error) { return nil, nil }
-	m, err := failures.NewMirror(t.Context(), s.store, failures.MirrorConfig{Broker: "main", Driver: s.broker, Find: findNothing})
+	m, err := failures.NewMirror(t.Context(), s.store, failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: s.broker, Find: findNothing})
 	s.must(err)
 
 	// The mirror stops after its first read, so a later one would stay pending.
@@ -100,7 +100,7 @@ func TestAnInvalidRequestStartsNoReadOfDeadLetters(t *testing.T) {
 
 	replica := queuestate.Replica{Source: incident.Source{Broker: "main", Queue: "orders"}, At: time.Now()}
 	s.must(s.store.SourceQueues().SaveReplicas(t.Context(), []queuestate.Replica{replica}, true))
-	s.console, err = Handler(Config{Store: s.store, Mirror: m})
+	s.console, err = Handler(Config{Access: allLocalUsers, Store: s.store, Mirror: m})
 	s.must(err)
 	s.open("api/v1/queue/read", url.Values{"broker": {"main"}, "queue": {"orders"}, "side_effects": {"maybe"}}, "side_effects must be true or false")
 	if m.Status().Reading {

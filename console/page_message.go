@@ -342,13 +342,24 @@ type exportSummary struct {
 	Unchecked triage.Unchecked `json:"unchecked"`
 }
 
-// exportMessages sends the messages that match as JSON lines, without their hidden values.
+var errLacksHiddenValues = httpErrorf(http.StatusConflict, "nothing was exported: a console leaves out hidden values, so the export could not "+
+	"restore some of these messages. Export from the database or the broker, or ask for an export without them: "+
+	"--without-hidden, without_hidden in the API, or the box on the page")
+
+// exportMessages sends the messages that match as JSON lines. If one has hidden values, it fails, unless the request
+// asks to leave those out: somebody may discard the messages next, and rely on the export.
 func exportMessages(rc *requestContext) (rawResponse, error) {
 	status, err := rc.scopedStore.Status(rc.ctx)
 	if err != nil {
 		return nil, err
 	}
+	mustBeWhole := !rc.params.flag("without_hidden")
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
+		if mustBeWhole { // once the first line is sent, an error can no longer say why
+			if err := rc.refuseHiddenValues(&status); err != nil {
+				return err
+			}
+		}
 		searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
 		err := rc.scopedStore.Messages.Export(searchCtx, rc.params.filter(), rc.whoAndWhy(), func(m *broker.Stored) error {
 			redacted := maskForExport(&status, m)
@@ -361,6 +372,9 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			line.Body = redactedLine.Body
 			line.Wire = redactedLine.Wire
 			if len(redacted.Hidden()) > 0 {
+				if mustBeWhole { // it has arrived since the check
+					return errLacksHiddenValues
+				}
 				line.Type = "message_without_hidden_values" // so that holdfast import does not publish the masks
 			}
 			return write(line)
@@ -370,6 +384,17 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 		}
 		return write(exportSummary{"summary", triage.Unchecked(uncheckedMessages.Count())})
 	}), nil
+}
+
+// refuseHiddenValues fails if a message that the request selects has hidden values.
+func (rc *requestContext) refuseHiddenValues(status *failures.Status) error {
+	searchCtx, _ := unchecked.Collect(rc.ctx) // the export's own search reports the messages that it cannot judge
+	return rc.scopedStore.Messages.Each(searchCtx, rc.params.filter(), func(_ int64, m *broker.Stored) error {
+		if len(maskForExport(status, m).Hidden()) > 0 {
+			return errLacksHiddenValues
+		}
+		return nil
+	})
 }
 
 const traceIDPlaceholder = "{trace_id}"

@@ -154,6 +154,12 @@ func (page planPage) AcceptableRisks() (codes []queues.Code) {
 	return codes
 }
 
+// HasUnknownLimits reports whether the user must confirm a replay to a queue that could not be checked.
+func (page planPage) HasUnknownLimits() bool {
+	_, isUnchecked := queues.Unchecked(page.Plan.Risks(page.Status))
+	return isUnchecked
+}
+
 // ConfirmsOverflow reports whether pressing Start also accepts the risk that the replayed messages overflow the queue's
 // length limit. It does if the page warns of that limit, and the plan sends at a limited rate while a service makes
 // room.

@@ -29,7 +29,14 @@ type replaySite struct {
 	store   *failures.Store
 	console http.Handler
 	body    string // the format of a failed message, which gets its number
+
+	// These two are for the mirror of a temporary copy.
+	folder string
+	rules  func(context.Context, string) failures.QueueRules
 }
+
+// allLocalUsers admits the requests of a test that have no socket, and so no user.
+var allLocalUsers = Access{AllLocalUsers: true}
 
 func newReplaySite(t *testing.T) *replaySite {
 	t.Helper()
@@ -52,7 +59,7 @@ func newReplaySite(t *testing.T) *replaySite {
 	running.Go(func() { _ = server.Run(ctx) })
 	t.Cleanup(running.Wait)
 	t.Cleanup(stop)
-	s.console, err = Handler(Config{Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}}})
+	s.console, err = Handler(Config{Access: allLocalUsers, Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}}})
 	s.must(err)
 	return s
 }

@@ -27,7 +27,7 @@ type siteDriver interface {
 func newCopySite(t *testing.T) *replaySite {
 	t.Helper()
 	t.Parallel()
-	s := &replaySite{T: t, broker: membroker.New(), body: `{"order":%d}`}
+	s := &replaySite{T: t, broker: membroker.New(), body: `{"order":%d}`, folder: t.TempDir()}
 	t.Cleanup(func() { _ = s.broker.Close() })
 	for _, queue := range []string{"orders", "orders.parked", "orders.hold"} {
 		s.broker.DeclareQueue(queue)
@@ -45,7 +45,9 @@ func (s *replaySite) startCopy(driver siteDriver, policy *failures.Policy) {
 	find := func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: "orders.parked", Parked: true}}, nil
 	}
-	m, err := failures.NewMirror(s.Context(), s.store, failures.MirrorConfig{Broker: "main", Driver: driver, Find: find, Policy: policy, AcceptCharge: true})
+	m, err := failures.NewMirror(s.Context(), s.store, failures.MirrorConfig{
+		Broker: "main", Driver: driver, Find: find, Policy: policy, AcceptCharge: true, Folder: s.folder, Rules: s.rules,
+	})
 	s.must(err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = m.Run(s.Context()) })
@@ -54,7 +56,7 @@ func (s *replaySite) startCopy(driver siteDriver, policy *failures.Policy) {
 		status, err := s.store.Status(s.Context())
 		return err == nil && status.ReplaysHeld && !m.Status().Reading
 	})
-	s.console, err = Handler(Config{Store: s.store, Mirror: m, Brokers: []Broker{{Name: "main", Driver: driver, Queues: []string{"orders"}}}})
+	s.console, err = Handler(Config{Access: allLocalUsers, Store: s.store, Mirror: m, Brokers: []Broker{{Name: "main", Driver: driver, Queues: []string{"orders"}}}})
 	s.must(err)
 }
 

@@ -100,7 +100,7 @@ func messageRoutes() []route {
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").onlyHTML(),
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").onlyHTML(),
 		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", editParams...),
-		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines, without hidden values; this is logged", "q", "why").stoppable(),
+		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines; hidden values need without_hidden; this is logged", "q", "without_hidden", "why").stoppable(),
 		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").requireAllQueues(),
 		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").requireAllQueues(),
 		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").requireAllQueues().onlyHTML(),

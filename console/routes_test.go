@@ -229,7 +229,7 @@ func TestOpenPagesShareOneQuery(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		db := &countingDB{}
-		h, err := Handler(Config{Store: failures.New(db)})
+		h, err := Handler(Config{Access: allLocalUsers, Store: failures.New(db)})
 		if err != nil {
 			t.Fatal(err)
 		}

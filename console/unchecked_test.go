@@ -58,6 +58,9 @@ func (s tenantSite) want(user, request, query string, parts ...string) string {
 		form.Set("kind", "discard")
 		form.Set("why", "a test")
 	}
+	if strings.HasSuffix(path, "/export") {
+		form.Set("without_hidden", "true")
+	}
 	if method == http.MethodGet && query != "" {
 		path += "?" + form.Encode()
 	}

@@ -363,6 +363,9 @@ func (m *parsedMessage) sameFailureKey() [3]string {
 }
 
 func messageNotFound(t *tx, number int64) error {
+	if t.mirrored() {
+		return errorf(ErrNotFound, "there is no message %d: it has left its queue, or the number is from an earlier copy of the queues", number)
+	}
 	if number > 0 && number <= t.Counters[counterGrouped] && t.scope == nil {
 		return errorf(ErrNotFound, "retention has removed message %d: see holdfast audit", number)
 	}

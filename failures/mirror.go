@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/statedir"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
@@ -22,7 +23,7 @@ import (
 
 // A [Mirror] lets people search, group and replay failed messages without moving them into a failure store for good. It
 // browses the queues, and keeps copies in a temporary store. Start with [Mirror.Run]. mirror_read.go copies a queue,
-// and mirror_plan.go carries out plans on the originals.
+// mirror_numbers.go numbers the copies, and mirror_plan.go carries out plans on the originals.
 
 // counterMirror is 1 in the store of a [Mirror].
 const counterMirror = "mirror"
@@ -46,6 +47,10 @@ type MirrorConfig struct {
 	// AcceptCharge allows the first read to have side effects, such as counting towards a delivery limit. It does not
 	// apply to later reads.
 	AcceptCharge bool
+
+	// Folder outlasts the mirror. It gets the originals of edited messages, and the last number that a message has had.
+	// The default is holdfast in $XDG_STATE_HOME or ~/.local/state.
+	Folder string
 
 	// These work as in [ServerConfig].
 	Policy *Policy
@@ -77,6 +82,7 @@ type Mirror struct {
 	requests chan refreshRequest // to readLoop
 	samples  chan sampleRequest  // to readLoop
 	outcomes mirrorOutcomes
+	folder   string // see [MirrorConfig].Folder
 
 	// unattended is true for a mirror from [Server.NewMirror], which may run for months with nobody watching. Unless a
 	// person asks, it reads little, and only where that is harmless.
@@ -104,11 +110,15 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 	if err != nil {
 		return nil, err
 	}
+	if m.folder, err = statedir.Create(m.folder); err != nil {
+		return nil, fmt.Errorf("a temporary copy must remember its last number: %w", err)
+	}
 	m.pendingRefreshes = 1 // the first read, which Run makes
 	return m, m.findQueues(ctx)
 }
 
-// newMirror creates the temporary store and its server. It takes the policy and the logger from the first broker.
+// newMirror creates the temporary store and its server. It takes the policy, the logger and the folder from the
+// first broker.
 func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, error) {
 	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // in a real store, a refresh would delete the only copy of each message
 		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
@@ -122,6 +132,7 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 		return nil, err
 	}
 	m := &Mirror{brokers: brokers, store: s, server: server, requests: make(chan refreshRequest, 1), samples: make(chan sampleRequest)}
+	m.folder = brokers[0].Folder
 	// A server raises an alarm if it cannot write. But no alarm depends on a temporary store, and [Mirror.Status] shows
 	// a failed write.
 	server.writeAlarm.receivers = nil

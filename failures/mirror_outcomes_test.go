@@ -40,7 +40,7 @@ func TestAMirrorEditsAndHearsEachOutcome(t *testing.T) {
 	parked, _ := b.ParkedPlace("orders")
 	testenv.Eventually(t, time.Minute, "it is parked", func() bool { return len(b.Messages(parked)) == 1 })
 	store := failures.New(db)
-	mirror, err := failures.NewMirror(ctx, store, failures.MirrorConfig{Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
+	mirror, err := failures.NewMirror(ctx, store, failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: parked, Parked: true}}, nil
 	}})
 	check(err)

@@ -51,6 +51,7 @@ type mirrorSender struct {
 	limiter wait.Limiter
 
 	originals map[int64]*storedMessage // for each edited copy in the batch, by number, the message before the edit
+	backup    *moves.Backup            // nil until the plan has edited a message
 }
 
 func (*mirrorSender) fromStore() bool { return false }
@@ -263,6 +264,11 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		s.checker.Failed(m) // the checker has admitted it, and would count it as sent
 		err = refusal("it would now go to another queue than in the preview")
 	}
+	if err == nil && s.sendsOtherVersions() {
+		if err = s.sender.saveOriginal(ctx, s.plan, m); err != nil {
+			s.checker.Failed(m)
+		}
+	}
 	if isRefusal(err) {
 		s.batch.outcomes[indexes[0]] = err
 		return broker.Action{}, nil
@@ -277,6 +283,27 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 	s.picked[digest] = append(s.picked[digest], indexes[0])
 	s.pickedCount++
 	return action, nil
+}
+
+// saveOriginal saves a message that the plan is about to replace. The temporary store will be deleted, so the file's
+// name also goes into the logs.
+func (ms *mirrorSender) saveOriginal(ctx context.Context, bp *batchPublisher, m *broker.Stored) error {
+	if ms.backup == nil {
+		ms.backup = &moves.Backup{Folder: ms.mirror.folder}
+	}
+	ms.backup.Created = func(path string) error {
+		ms.mirror.server.tasks.Logger.Warn("holdfast: saving the originals of edited messages, which holdfast import puts back", "plan", bp.ID, "file", path)
+		return bp.db.write(ctx, "recording a backup", func(t *tx) error {
+			p, err := findPlan(t, bp.ID)
+			if err == nil {
+				p.Backups = append(p.Backups, path)
+				Act{By: p.Author}.audit(t, Event{Action: "originals saved", Plan: p.ID, Detail: path})
+				p.save(t)
+			}
+			return err
+		})
+	}
+	return ms.backup.Save(m)
 }
 
 // sendsOtherVersions reports whether the plan may send something other than the message in the queue: an edited

@@ -3,6 +3,7 @@ package failures
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -199,8 +200,26 @@ func (r *mirrorRead) dropSecretsByName() {
 // flush stores the batch, except for the messages that match sensitive_keys, and updates the queue's state.
 func (r *mirrorRead) flush(ctx context.Context) error {
 	r.dropSecretsByName()
-	err := r.db.writeWithLock(ctx, failuredb.LockArrivals, "copying messages", func(t *tx) error {
+	err := r.storeBatch(ctx)
+	r.batch = nil
+	r.batchBytes = 0
+	r.update(func(s *mirrorState) {
+		s.Read = r.seen - r.secrets
+		s.Live = r.liveWork
+		s.ReadAt = r.began
+		s.bytes = r.bytes
+	})
+	return err
+}
+
+func (r *mirrorRead) storeBatch(ctx context.Context) error {
+	first, err := r.mirror.reserveNumbers(ctx, len(r.batch))
+	if err != nil {
+		return fmt.Errorf("cannot number the copies: %w", err)
+	}
+	return r.db.writeWithLock(ctx, failuredb.LockArrivals, "copying messages", func(t *tx) error {
 		const maybeDuplicate = false
+		skipNumbersBelow(t, first)
 		seq := t.Counters[counterArrived]
 		rule := secretRule(t) // it may have changed since the scan began
 		var rows []sqlArgs
@@ -216,15 +235,6 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 		t.SetCounter(counterArrived, seq)
 		return nil
 	})
-	r.batch = nil
-	r.batchBytes = 0
-	r.update(func(s *mirrorState) {
-		s.Read = r.seen - r.secrets
-		s.Live = r.liveWork
-		s.ReadAt = r.began
-		s.bytes = r.bytes
-	})
-	return err
 }
 
 // finish ends a scan that has succeeded. It says why the copy may be incomplete, and removes the copies that the scan

@@ -65,7 +65,7 @@ func newWatchedMirror(t *testing.T, charge string) *watchedMirror {
 		}
 		return []failures.MirrorSource{{Queue: "dead", Messages: len(w.broker.Messages("dead"))}}, nil
 	}
-	w.mirror, w.copies, err = w.server.NewMirror(t.Context(), db, failures.MirrorConfig{Broker: "main", Driver: w.broker, Find: find, Logger: slog.New(slog.DiscardHandler)})
+	w.mirror, w.copies, err = w.server.NewMirror(t.Context(), db, failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: w.broker, Find: find, Logger: slog.New(slog.DiscardHandler)})
 	check(err)
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
@@ -190,7 +190,7 @@ func TestAMirrorWithoutAPolicyHidesWhatItsServerHides(t *testing.T) {
 	check(err)
 	driver := membroker.New()
 	t.Cleanup(func() { _ = driver.Close() })
-	_, copies, err := server.NewMirror(t.Context(), open("copy.db"), failures.MirrorConfig{Broker: "main", Driver: driver})
+	_, copies, err := server.NewMirror(t.Context(), open("copy.db"), failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: driver})
 	check(err)
 
 	status, err := copies.Status(t.Context())

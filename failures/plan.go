@@ -83,6 +83,11 @@ type Plan struct {
 	// a temporary store whose plans look for their messages on the broker.
 	SideEffects []string `json:"side_effects,omitempty"`
 
+	// OnCopy is true in a [Mirror], whose discards cannot be undone. Backups are the files in which such a plan has
+	// saved the originals of the messages that it has edited.
+	OnCopy  bool     `json:"on_copy,omitempty"`
+	Backups []string `json:"backups,omitempty"`
+
 	// KeepClosed is the retention for the plan's messages, in place of [Policy].KeepClosed. It is only set in a store
 	// with teams.
 	KeepClosed time.Duration `json:"keep_closed_ns,omitempty"`

@@ -261,7 +261,11 @@ func (pb *planBuilder) open(ctx context.Context, firstSeq int64, by Act) error {
 	if pb.dry != nil {
 		return pb.db.read(ctx, dryRunOperation, func(t *tx) error { return pb.prepare(t, firstSeq) })
 	}
-	return by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, firstSeq, by) })
+	reservedID, err := reservePlanID(ctx, pb.db)
+	if err != nil {
+		return err
+	}
+	return by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, firstSeq, reservedID, by) })
 }
 
 // prepare initializes the preview, loads what the builder needs from the store, and checks an edit against its message.
@@ -287,13 +291,14 @@ func (pb *planBuilder) prepare(t *tx, firstSeq int64) error {
 	return nil
 }
 
-// begin gives the plan its id, starts its hash with the request, and stores the plan and its edit.
-func (pb *planBuilder) begin(t *tx, firstSeq int64, by Act) error {
+// begin gives the plan its id, starts its hash with the request, and stores the plan and its edit. reservedID is
+// from [reservePlanID].
+func (pb *planBuilder) begin(t *tx, firstSeq, reservedID int64, by Act) error {
 	if err := pb.prepare(t, firstSeq); err != nil {
 		return err
 	}
 	releaseAbandonedPlans(t, by)
-	pb.ID = t.NextID("plans")
+	pb.ID = cmp.Or(reservedID, t.NextID("plans"))
 	pb.hash.Write([]byte(t.EncodeRecord(pb.Request)))
 	if pb.edits() {
 		// The edit may have values that a reader of the hash must not see. Without a salt, they could try out values

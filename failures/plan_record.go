@@ -119,6 +119,7 @@ func (p *planRecord) mayTake(m messageState) bool {
 // public returns the plan as the caller may see it, with hidden values masked.
 func (p *planRecord) public(t *tx) Plan {
 	shown := p.retries().countedOnce()
+	shown.OnCopy = t.mirrored()
 	if len(p.Changes) > 0 {
 		shown.Changes = p.parsedChanges().Lines(loadPolicy(t).Hide.rules(), t.bodies.hasPlan(t, p))
 	}

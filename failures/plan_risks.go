@@ -143,7 +143,7 @@ func (b *Broker) pollQueue(ctx context.Context, queue string) (Observation, erro
 	defer cancel()
 	facts, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
 	if err != nil {
-		return Observation{Trouble: sanitize(err.Error(), maxLine)}, err
+		return Observation{Trouble: sanitize(err.Error(), maxLine), Rules: QueueRules{Unknown: sanitize(facts.Unknown, maxLine)}}, err
 	}
 	return Observation{
 		Trouble:    sanitize(facts.Unread, maxLine),
@@ -200,7 +200,7 @@ func (p *Plan) risksAt(target Target, left int64) []Risk {
 // target describes the polled queue for [queues.Check]. Without a successful poll, its counts are -1, for unknown.
 func (s *Observation) target(name string) queues.Target {
 	if s.At.IsZero() || s.pollFailed() {
-		return queues.Target{Name: name, Ready: -1, Consumers: -1}
+		return queues.Target{Name: name, Ready: -1, Consumers: -1, Rules: QueueRules{Unknown: s.Rules.Unknown}}
 	}
 	return queues.Target{Name: name, Ready: s.Ready, Consumers: s.Consumers, Detour: s.Detour, Rules: s.Rules}
 }
@@ -285,8 +285,8 @@ func (e *planExecutor) checkTargets(ctx context.Context) error {
 	})
 }
 
-// stopIfRefused stops the plan if a risk at one of the polled targets is a refusal, or is an overflow that nobody has
-// accepted.
+// stopIfRefused stops the plan if a risk at one of the polled targets is a refusal, or if nobody has accepted an
+// overflow or unknown limits.
 func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	var reasons []string
 	overflowAccepted := p.OverflowKnown
@@ -307,6 +307,8 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 				if risk.Level == queues.Ask {
 					p.OverflowKnown = true
 				}
+			case risk.Code == queues.UnknownLimits && risk.Level == queues.Ask && p.Kind == Replay:
+				reasons = append(reasons, risk.Code.Refusef("%s", risk.Text()))
 			case !overflows && risk.Level == queues.Refuse:
 				reasons = append(reasons, risk.String())
 			}

@@ -147,7 +147,8 @@ func (s *Store) ChangeCount(ctx context.Context) (n int64, err error) {
 
 func loadCounts(t *tx) Books {
 	return Books{
-		Arrived: t.Counters[counterArrived], Unread: t.Counters[counterArrived] - t.Counters[counterGrouped], Removed: t.Counters[counterRemoved],
+		Arrived: t.Counters[counterArrived] - t.Counters[counterSkipped],
+		Unread:  t.Counters[counterArrived] - t.Counters[counterGrouped], Removed: t.Counters[counterRemoved],
 		States: countByState(t, `SELECT state, CAST(sum(n) AS bigint) FROM {tallies} WHERE n <> 0 GROUP BY state`),
 	}
 }

@@ -28,7 +28,7 @@ type Edit struct {
 // EditAndReplay is a [Replay] of one message with changes. It
 // removes the original when the copy is confirmed and routed. ref works as in [Find].
 // change gets the message before anything happens. If it returns an error, EditAndReplay
-// stops.
+// stops. Nothing else keeps the original, so let change save it if you may need it.
 //
 // The copy says what was changed, by whom, and in which replay ([broker.HeaderEdited]).
 // EditAndReplay refuses the same messages as [Replay], but accepts a message whose body

@@ -37,7 +37,7 @@ func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 	topic, _, _ := strings.Cut(t.Name, "/")
 	// Detour says that the queue has a retry topic. Only Holdfast's consumers can read a list or a pattern of topics as
 	// a queue.
-	toRetryTopic := t.Detour || (source{topic: topic}).isMultiTopic()
+	toRetryTopic := (t.Detour && !t.ByExchange) || (source{topic: topic}).isMultiTopic()
 	if toRetryTopic || b.names.kindOf(topic) != appTopic {
 		return nil
 	}

@@ -190,6 +190,9 @@ func (s *fixture) start(await string, args ...string) (r *commandRun, until <-ch
 
 func (s *fixture) startAs(url, await string, args ...string) (r *commandRun, until <-chan struct{}) {
 	s.t.Helper()
+	if args[0] == "replay" || args[0] == "edit" { // the service account may not use the management API
+		args = append(args, "--accept-risk", "unknown-limits")
+	}
 	seen := make(chan struct{})
 	r = &commandRun{cmd: exec.Command(holdfast, append(args, "--namespace", namespace)...), errOut: &notifyingWriter{text: await, seen: seen}}
 	r.cmd.Env = append(os.Environ(), "HOLDFAST_BROKER="+url, "AMQP_URL=")

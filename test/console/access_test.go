@@ -89,7 +89,7 @@ func TestHiddenValuesNeverLeaveTheServer(t *testing.T) {
 	ada := w.as("ada")
 	ada.want(http.StatusOK, `POST api/v1/messages/1/plan {"body":"{\"pay\":{\"card\":\"n3w5ecret\"}}","set":"Authorization=n3w5ecret","why":"x"}`)
 	all := ada.readAllPages(broker.Fingerprint("declined"), "GET messages/2", "GET messages/2/body", "POST messages/1/reveal", "POST messages/1/edit")
-	for line := range strings.Lines(ada.want(http.StatusOK, "POST export", "message_without_hidden_values").body) {
+	for line := range strings.Lines(ada.want(http.StatusOK, "POST export without_hidden=true", "message_without_hidden_values").body) {
 		var exported struct{ Body []byte }
 		must(t, json.Unmarshal([]byte(line), &exported))
 		all += line + string(exported.Body)

@@ -43,7 +43,7 @@ func TestEachChargedScanNeedsItsOwnConsent(t *testing.T) {
 	must(t, err)
 	t.Cleanup(db.Close)
 	s := failures.New(db)
-	m, err := failures.NewMirror(ctx, s, failures.MirrorConfig{Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
+	m, err := failures.NewMirror(ctx, s, failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: "dead"}}, nil
 	}})
 	must(t, err)

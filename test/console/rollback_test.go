@@ -31,7 +31,7 @@ func startCopyOfOrders(t *testing.T, b withoutWatcher) string {
 	t.Cleanup(db.Close)
 	store := failures.New(db)
 	parked, _ := b.ParkedPlace("orders")
-	m, err := failures.NewMirror(t.Context(), store, failures.MirrorConfig{Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
+	m, err := failures.NewMirror(t.Context(), store, failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: parked, Parked: true}}, nil
 	}})
 	must(t, err)

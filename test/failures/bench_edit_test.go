@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // planCost has the seconds of a plan's two parts, and its largest live heap in MiB while it sends.
@@ -25,7 +26,7 @@ func measurePlan(r *rabbit, open opener, n int, changes ...string) (cost planCos
 		must(r, err)
 	})
 	equal(r, "progress was reported", len(percents) >= min(n/500, 50), true)
-	defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver}}}}).serve()()
+	defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Rules: testenv.NoPolicies, Driver: r.driver}}}}).serve()()
 	runtime.GC()
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	cost.sending = timed(func() {

@@ -364,7 +364,7 @@ func BenchmarkIngest(b *testing.B) {
 
 		r.publish("c.parked")
 		s, _ = open()
-		defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver, Queues: []string{"c.parked"}}}}}).serve()()
+		defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Rules: testenv.NoPolicies, Driver: r.driver, Queues: []string{"c.parked"}}}}}).serve()()
 		served := timed(func() { until(func() bool { return s.status().Books.Arrived == int64(*moved) }) })
 		behind := timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) })
 		t.rates("ingest / taking messages without storing them", alone, bare)
@@ -390,7 +390,7 @@ func BenchmarkPlan(b *testing.B) {
 			}
 		}
 		bare := timed(func() { r.publish("bare") })
-		stop := (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver}}}}).serve()
+		stop := (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Rules: testenv.NoPolicies, Driver: r.driver}}}}).serve()
 		plan := timed(func() {
 			must(b, s.Plans.Start(s.ctx, p.ID, anna))
 			until(full("orders0"))

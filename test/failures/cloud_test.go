@@ -52,7 +52,7 @@ func TestCloud_a_mirror_reads_past_a_stale_count(t *testing.T) {
 	db, err := sqlite.Open(ctx, sqlite.Config{Path: filepath.Join(t.TempDir(), "copy.db")})
 	must(t, err)
 	defer db.Close()
-	m, err := failures.NewMirror(ctx, failures.New(db), failures.MirrorConfig{Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
+	m, err := failures.NewMirror(ctx, failures.New(db), failures.MirrorConfig{Folder: t.TempDir(), Broker: "main", Driver: b, Find: func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: "dead"}}, nil
 	}})
 	must(t, err)

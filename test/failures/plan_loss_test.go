@@ -107,7 +107,7 @@ func newUnmigratedEnv(t *testing.T) *brokerEnv {
 
 // mirror returns when the store has a copy of the parked queue.
 func (s *brokerEnv) mirror() (stop func()) {
-	m, err := failures.NewMirror(s.ctx, s.Store, failures.MirrorConfig{Broker: "main", Driver: s.broker, Find: func(context.Context) ([]failures.MirrorSource, error) {
+	m, err := failures.NewMirror(s.ctx, s.Store, failures.MirrorConfig{Folder: s.TempDir(), Broker: "main", Driver: s.broker, Find: func(context.Context) ([]failures.MirrorSource, error) {
 		return []failures.MirrorSource{{Queue: "orders.parked", Parked: true}}, nil
 	}})
 	must(s, err)

@@ -53,6 +53,7 @@ func must(t *testing.T, err error) {
 // newSite declares a queue. Its name must be unique on the broker.
 func newSite(t *testing.T, b testBroker, name string) *site {
 	s := &site{T: t, testBroker: b, dir: t.TempDir(), route: broker.Target{Exchange: "to_" + name, Key: name + ".paid"}}
+	s.env.StateFolder = s.dir
 	s.vars = map[string]string{"HOLDFAST_BROKER": b.url, "HOLDFAST_MANAGEMENT": b.management, "HOLDFAST_ACTOR": "anna"}
 	s.declaration = &broker.Declaration{Bindings: []broker.Binding{{Exchange: s.route.Exchange, Key: name + ".*"}}}
 	var err error
@@ -189,7 +190,7 @@ func (s *site) openStore() {
 func (s *site) serve(queues ...string) (stop func()) {
 	must(s.T, s.store.Migrate(s.Context()))
 	server, err := failures.NewServer(s.store, failures.ServerConfig{
-		Brokers: []failures.Broker{{Name: brokerName, Driver: s.client.(failures.Driver), Queues: queues}},
+		Brokers: []failures.Broker{{Name: brokerName, Driver: s.client.(failures.Driver), Queues: queues, Rules: testenv.NoPolicies}},
 		Logger:  s.logger(),
 	})
 	must(s.T, err)

@@ -202,7 +202,8 @@ func (s *site) replayByPlan(flags ...string) {
 func (s *site) mirror() {
 	s.openStore()
 	mirror, err := failures.NewMirror(s.Context(), s.store, failures.MirrorConfig{
-		Broker: brokerName, Driver: s.client, Logger: s.logger(),
+		Folder: s.TempDir(),
+		Broker: brokerName, Driver: s.client, Rules: testenv.NoPolicies, Logger: s.logger(),
 		Find: func(context.Context) ([]failures.MirrorSource, error) {
 			return []failures.MirrorSource{{Queue: s.parked, Parked: true}}, nil
 		},

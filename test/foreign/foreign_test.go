@@ -116,7 +116,7 @@ func (s *fixture) serve() {
 	s.must(err)
 	s.Cleanup(db.Close)
 	s.store = failures.New(db)
-	server, err := failures.NewServer(s.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: s.broker, Queues: []string{s.place}}}})
+	server, err := failures.NewServer(s.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: s.broker, Queues: []string{s.place}, Rules: testenv.NoPolicies}}})
 	s.must(err)
 	ended := make(chan error)
 	go func() { ended <- server.Run(s.Context()) }()

@@ -182,3 +182,27 @@ func TestReplay_copies_nothing_if_it_could_not_mark_the_original(t *testing.T) {
 		s.records(s.topic, 0)
 	})
 }
+
+func TestReplay_asks_if_it_may_not_read_whether_the_topic_is_compacted(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.alter(s.topic, "cleanup.policy", "compact")
+		s.failInSpring(true, "a", "b")
+		user := "User:" + s.name
+		all := kadm.NewACLs().Allow(user).Topics(s.topic, s.name).Groups(s.name, s.group).ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpAll)
+		hidden := kadm.NewACLs().Deny(user).DenyHosts("*").Topics(s.topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribeConfigs)
+		for _, acl := range []*kadm.ACLBuilder{hidden, all} {
+			_, err := s.admin.CreateACLs(s.Context(), acl)
+			s.must(err)
+		}
+		s.become("")
+		s.eventually("browsing works", func() bool { _, code := s.try("parked --from $T-dlt"); return code == 0 })
+		s.run(testenv.ExitUsage, "replay --from $T-dlt", "is compacted", "add --yes")
+		s.wantKeys("a", "b")
+		s.run(testenv.ExitOK, "replay --from $T-dlt --limit 1 --yes", "replayed 1")
+
+		_, err := s.admin.DeleteACLs(s.Context(), hidden)
+		s.must(err)
+		s.eventually("a replay that can check needs no yes", func() bool { _, code := s.try("replay --from $T-dlt"); return code == 0 })
+		s.wantKeys("a", "b", "a", "b")
+	})
+}

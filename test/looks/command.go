@@ -43,6 +43,7 @@ func (c *cell) execute(ctx context.Context, line string, stdout, stderr *output)
 	variables := map[string]string{"HOLDFAST_BROKER": c.Broker, "HOLDFAST_MANAGEMENT": c.Management, "HOME": c.dir}
 	names := strings.NewReplacer("SOURCE", c.Source, "QUEUE", c.Name, "DIR", c.dir)
 	env := systemEnv()
+	env.StateFolder = c.dir
 	env.Args = nil
 	for word := range strings.FieldsSeq(line) {
 		env.Args = append(env.Args, names.Replace(word))

@@ -62,6 +62,9 @@ func (s *site) planInGo() string {
 	store := failures.New(db)
 	b := s.open()
 	request := failures.Request{Kind: failures.Replay, Queue: s.toQueue, AcceptRisks: s.accepted, NoTrial: true}
+	if s.noRules { // a plan would stop, and ask
+		request.AcceptRisks = append([]string{string(queues.UnknownLimits)}, s.accepted...)
+	}
 	would, err := store.Plans.DryRun(ctx, request, failures.DryRunBroker{Name: "default", Driver: b, Rules: s.rules(b)})
 	s.must(err)
 	s.dryRuns["a plan"] = int(would.Moved)

@@ -54,7 +54,7 @@ func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharg
 	sources := &mirrorSources{served: b, broker: opened, names: names}
 	m, err := failures.NewMirror(ctx, failures.New(db), failures.MirrorConfig{
 		Broker: b.Name, Driver: opened, Rules: b.limitsLookup(opened), Find: sources.find, Unread: sources.whyIncomplete,
-		AcceptCharge: acceptCharge, Policy: svc.Config.Policy, Logger: logger,
+		AcceptCharge: acceptCharge, Policy: svc.Config.Policy, Logger: logger, Folder: svc.Config.StateFolder,
 	})
 	svc.Config.Console.Mirror = m
 	svc.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load(), len(names) == 0) }

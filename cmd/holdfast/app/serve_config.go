@@ -41,6 +41,9 @@ const (
 // [ServeConfig.Read] fills it from a file, the command adds its flags, and [ServeConfig.Complete] checks the result.
 // docs/run/serve.md lists the settings.
 type ServeConfig struct {
+	// StateFolder is [failures.MirrorConfig].Folder. The file cannot set it.
+	StateFolder string
+
 	Store   StoreConfig
 	Brokers []*ServedBroker
 	Policy  *failures.Policy  // the store's rules, such as retention; nil without a file

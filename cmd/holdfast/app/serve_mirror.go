@@ -99,7 +99,7 @@ func (s *Site) mirrorConfigs(policy *failures.Policy) (all []failures.MirrorConf
 	for _, b := range s.brokers {
 		all = append(all, failures.MirrorConfig{
 			Broker: b.Name, Driver: b.guard.broker, Rules: b.limitsLookup(b.guard.broker), Find: b.findForMirror, Unread: b.whyMirrorIsIncomplete,
-			Policy: policy, Logger: s.logger,
+			Policy: policy, Logger: s.logger, Folder: s.Service.Config.StateFolder,
 		})
 	}
 	return all

@@ -57,6 +57,8 @@ func newFake(t *testing.T) *fake {
 		},
 		Exit: func(code int) { t.Errorf("Exit(%d)", code) },
 		Now:  func() time.Time { return now },
+
+		StateFolder: t.TempDir(),
 	}
 	return f
 }

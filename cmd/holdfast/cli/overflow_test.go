@@ -91,7 +91,7 @@ func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) 
 	f.want(f.run("setaside", "replay", "--all", "--management", urls[0], "--yes"), cmdutil.ExitOK, warning, "gave back 1 of 1")
 }
 
-func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
+func TestAReplayAsksIfTheManagementAPIIsSilent(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(1)
 	silent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
@@ -101,7 +101,16 @@ func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
 		return app.RabbitMQRules(b, api)
 	}
 	f.want(f.run("replay", "orders", "--management", silent.URL), cmdutil.ExitUsage, "cannot tell whether", "--yes")
-	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "cannot tell whether", "replayed 1,")
+	f.want(f.run("replay", "orders"), cmdutil.ExitUsage, "cannot tell whether", "--yes")
+	f.want(f.run("edit", "orders", "#1", "--set-header=a=b"), cmdutil.ExitUsage, "cannot tell whether", "--yes")
+	f.wantDepth("orders", 0)
+	f.want(f.run("replay", "orders", "--yes"), cmdutil.ExitOK, "cannot tell whether", "replayed 1,")
+	f.parkMany(1)
+	f.want(f.run("replay", "orders", "--accept-risk=unknown-limits"), cmdutil.ExitOK, "replayed 1,")
+
+	// A held message returns to its queue anyway.
+	f.park("orders.hold", "held")
+	f.want(f.run("resume", "orders"), cmdutil.ExitOK, "cannot tell whether", "resumed 1,")
 }
 
 func TestSetAside_does_not_blame_the_management_API_for_a_missing_queue(t *testing.T) {

@@ -91,7 +91,7 @@ func TestRemote_a_scan_neither_shows_nor_selects_by_hidden_values(t *testing.T) 
 	o := newConsoleFixture(t)
 	o.storeCard()
 	o.runLine("plan new number:1 --set-header a=b --why x", cmdutil.ExitOK)
-	for _, line := range []string{"parked orders", "peek orders", "peek orders --columns header.customer", "peek orders --output json", "export orders", "plan show 1 --body"} {
+	for _, line := range []string{"parked orders", "peek orders", "peek orders --columns header.customer", "peek orders --output json", "export orders --without-hidden", "plan show 1 --body"} {
 		o.wantUnsaid(o.runLine(line, cmdutil.ExitOK, "(hidden)"), "4111-", "Meyerhofer", "eyJjYXJkIjoiNDEx")
 	}
 	o.runLine("plan cancel 1", cmdutil.ExitOK)

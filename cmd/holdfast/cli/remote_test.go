@@ -79,11 +79,11 @@ func TestRemote_hidden_values_stay_hidden_and_are_kept(t *testing.T) {
 		m.Headers["customer"], m.Headers["serial"], m.Headers["tries"] = "Meyerhofer", int64(1<<62+1), int32(3)
 	})
 	o.storeFailures()
-	for _, line := range []string{"show 1", "show 1 --body", "show 1 --output json", "messages --columns body,header.customer", "groups", "export 1", "edit 1 --set-header a=b --dry-run"} {
+	for _, line := range []string{"show 1", "show 1 --body", "show 1 --output json", "messages --columns body,header.customer", "groups", "export 1 --without-hidden", "edit 1 --set-header a=b --dry-run"} {
 		o.wantUnsaid(o.runLine(line, cmdutil.ExitOK), "4111", "Meyerhofer", "NDExMS0y", "eyJjYXJkIjoiNDEx")
 	}
 	o.runLine("show 1", cmdutil.ExitOK, fmt.Sprint("serial: ", 1<<62+1), "To reveal them, open "+o.console.url+"/messages/1")
-	o.runLine("export 1", cmdutil.ExitOK, "left hidden values out of 1 message")
+	o.runLine("export 1 --without-hidden", cmdutil.ExitOK, "left hidden values out of 1 message")
 	o.want(o.runWith(`{"card":"(hidden)","qty":2}`, strings.Fields("plan new number:1 --body - --why x")...), cmdutil.ExitUsage, "reveal the values")
 	o.want(o.run("plan", "new", "number:1", "--why", "x", "--set-header", "a=b\ncustomer=c"), cmdutil.ExitUsage, "one line")
 

@@ -83,7 +83,7 @@ var shownRows = []struct {
 	{"show --from orders.dlq #2", "declined", onBroker, keepsJSON},
 	{"show 1", "declined ORD-7712", inStore, keepsJSON},
 	{"try orders --http SERVICE --why test", "declined", anywhere, keepsNothing},
-	{"export orders --why test", "", anywhere, keepsAll},
+	{"export orders --without-hidden --why test", "", anywhere, keepsAll},
 	{"import EXPORT --dry-run", "", onBroker, keepsNothing},
 	{"replay orders --dry-run", "", anywhere, keepsNothing},
 	{"replay orders --set body.order=1 --filter header.callback=*shop* --dry-run", "ORD-7712", anywhere, keepsNothing},

@@ -113,7 +113,7 @@ func TestTry_never_sends_a_mask(t *testing.T) {
 	o.storeCard()
 	service := newRecordingService(t, "never")
 	to := " --http " + service.URL
-	for _, line := range []string{"export 2", "show 2 -o json", "peek orders -o json"} {
+	for _, line := range []string{"export 2 --without-hidden", "show 2 -o json", "peek orders -o json"} {
 		file := filepath.Join(t.TempDir(), "masked.jsonl")
 		o.must(os.WriteFile(file, []byte(o.runLine(line, cmdutil.ExitOK).out), 0o600))
 		o.runLine("try --file "+file+to, cmdutil.ExitUsage, "left hidden values out")

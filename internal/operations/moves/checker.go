@@ -36,6 +36,10 @@ type Config struct {
 	// the reason why the original must stay. It may add headers to the action's Stamp.
 	Change func(*broker.Stored, broker.Action) (edited *broker.Message, refusal string)
 
+	// SaveOriginal gets each message of [Checker.Replay] and [Checker.Edit] before its copy is sent, and may be nil. An
+	// error ends the move. See [Backup].
+	SaveOriginal func(*broker.Stored) error
+
 	Redirected bool // a person has chosen the target queue, as with --to-queue
 	ToOrigin   bool // the copies go to the exchange and key of their first publication
 	Stored     bool // the messages come from the failure store (Holdfast's database), and not from the broker

@@ -55,8 +55,9 @@ func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place,
 func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, options triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
 	var admitted, duplicates int
 	callersVeto := options.Veto
+	admit := c.withBackup(c.moveVeto(ctx))
 	options.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
-		why, err := c.Admit(ctx, m, a)
+		why, err := admit(m, a)
 		if why == "" && err == nil {
 			admitted++
 		}
@@ -110,6 +111,9 @@ func (c *Checker) Edit(
 		}
 		if err == nil {
 			err = confirm()
+		}
+		if err == nil && c.SaveOriginal != nil {
+			err = c.SaveOriginal(m)
 		}
 		return edit, err
 	})

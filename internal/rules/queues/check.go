@@ -184,7 +184,9 @@ func (c *checker) checkRules() {
 	to := &c.to
 	if to.Unknown != "" { // it says why the limits are not known
 		r := Risk{Code: UnknownLimits, Level: c.askIfGiveBack(Note), Detail: to.Unknown}
-		if to.Required { // a person has said where to look the limits up, and expects them to be checked
+		// A replay removes the originals of copies that the target may drop. With Required, a person has said where to
+		// look the limits up, and expects any move to be checked.
+		if c.move.Kind == Replay || to.Required {
 			r.Level = Ask
 		}
 		c.add(r)

@@ -114,6 +114,16 @@ func Refusal(risks []Risk) (Risk, bool) {
 	return Risk{}, false
 }
 
+// Unchecked returns the risk that asks whether to go ahead although the limits of a target are unknown.
+func Unchecked(risks []Risk) (Risk, bool) {
+	for _, r := range risks {
+		if r.Code == UnknownLimits && r.Level == Ask {
+			return r, true
+		}
+	}
+	return Risk{}, false
+}
+
 // YesAcceptsOverflow reports whether confirming a move also means accepting an overflow. That is so if nothing refuses
 // the move, and it has more copies than fit, but sends them at a limited rate while a service makes room.
 func YesAcceptsOverflow(risks []Risk) bool {

@@ -89,7 +89,7 @@ type Rules struct {
 	Others []string `json:"others,omitempty"`
 
 	// Unknown says why limits may be missing here. Required says that a person has named the source of the limits, such
-	// as RabbitMQ's management API, so that a move without them needs a confirmation.
+	// as RabbitMQ's management API, so that even a move other than a replay needs a confirmation without them.
 	Unknown  string `json:"unknown,omitempty"`
 	Required bool   `json:"required,omitempty"`
 }
@@ -125,7 +125,8 @@ type MessageInspector interface {
 // or a file. An error ends the move.
 type InspectFunc func(ctx context.Context, m *broker.Stored, to broker.Target, facts *Message) error
 
-// Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name.
+// Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name, and
+// perhaps Unknown.
 func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) (Target, error) {
 	return gather(ctx, driver, rules, queue, false /* byExchange */)
 }
@@ -133,6 +134,9 @@ func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) 
 func gather(ctx context.Context, driver Counter, rules RulesFunc, queue string, byExchange bool) (Target, error) {
 	t := Target{Name: queue, Ready: -1, Consumers: -1, ByExchange: byExchange, DriverOnly: rules == nil}
 	depth, err := driver.Depth(ctx, queue)
+	if errors.Is(err, broker.ErrPermission) { // a login may publish to a queue that it may not look at
+		t.Unknown = err.Error()
+	}
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return t, err
 	}

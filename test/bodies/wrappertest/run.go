@@ -240,7 +240,7 @@ func (r *run) ingest() *failures.Store {
 	store := failures.New(db)
 	must(r.T, store.Migrate(r.Context()))
 	server, err := failures.NewServer(store, failures.ServerConfig{
-		Brokers: []failures.Broker{{Name: "main", Driver: r.Driver, Queues: []string{r.dead}}}, Logger: slog.New(slog.DiscardHandler),
+		Brokers: []failures.Broker{{Name: "main", Driver: r.Driver, Queues: []string{r.dead}, Rules: testenv.NoPolicies}}, Logger: slog.New(slog.DiscardHandler),
 	})
 	must(r.T, err)
 	var running sync.WaitGroup

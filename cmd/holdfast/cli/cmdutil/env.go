@@ -56,6 +56,10 @@ type Env struct {
 
 	Now func() time.Time
 
+	// StateFolder has what must last without a database, such as the originals of edited messages. If it is empty, that
+	// is the user's state folder.
+	StateFolder string
+
 	// Execute sets these two. They are pointers, so that the signal handler sees what a command sets in its copy of
 	// Env.
 	editing        *atomic.Bool // an editor has the terminal

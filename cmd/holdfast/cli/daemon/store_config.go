@@ -22,6 +22,8 @@ type ConfigFlags struct {
 	Ingest  []string // --ingest: the queues whose failed messages go into the store
 	webhook string
 
+	allLocalUsers bool
+
 	// isServe is set for the command serve. The others ignore HOLDFAST_WEBHOOK, and show no outbox.
 	isServe bool
 }
@@ -35,6 +37,11 @@ func (f *ConfigFlags) AddWebhook(cmd *cobra.Command) {
 // AddFile registers --config.
 func (f *ConfigFlags) AddFile(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "config", "", "YAML `FILE` with the failure store, its brokers and their queues; default $HOLDFAST_CONFIG")
+}
+
+// AddAllLocalUsers registers --all-local-users, for a command that shows the console.
+func (f *ConfigFlags) AddAllLocalUsers(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.allLocalUsers, "all-local-users", false, "without a sign-in, admit every user of this machine to the console; by default, Linux admits you, root and the group holdfast")
 }
 
 // IsSet reports whether a flag or a variable asks for a failure store.
@@ -53,7 +60,7 @@ func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management
 // returns them even with an error.
 func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, settings.Versions, error) {
 	files := settings.Versions{}
-	config := &app.ServeConfig{}
+	config := &app.ServeConfig{StateFolder: r.StateFolder}
 	var mistakes error
 	if name := r.FlagOrEnv(f.file, cmdutil.ConfigVariables); name != "" {
 		text, err := files.Load(name)
@@ -65,6 +72,7 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 			return nil, files, cmdutil.AsUsage(mistakes)
 		}
 	}
+	config.Console.Access.AllLocalUsers = f.allLocalUsers
 	webhookInFile := config.Webhook != nil
 	f.addDefaultBroker(r, config)
 	mistakes = errors.Join(mistakes, f.applyWebhook(r, config))

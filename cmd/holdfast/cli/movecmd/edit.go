@@ -44,7 +44,8 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Change one parked message, see the difference, and replay it",
 		Long: "Edit opens the body of one message in $EDITOR, or takes it from a file. It shows what would\n" +
 			"change, asks, and replays the changed message. It removes the original only after the copy was\n" +
-			"confirmed and routed. The copy records what was changed, and by whom.\n\n" +
+			"confirmed and routed. The copy records what was changed, and by whom. Without a failure store, it\n" +
+			"first saves the original in a file, which holdfast import puts back.\n\n" +
 			"For a stored message, give --why and its number, or a filter that matches it alone. A running\n" +
 			"holdfast serve sends it. With --set, --remove, --rename, --convert or --move, it may match many.\n" +
 			"For many messages in a queue, give these flags to holdfast replay.",
@@ -174,7 +175,8 @@ var errDryRun = errors.New("nothing was changed")
 
 // edit finds the message, gets the change from the flags or the editor, shows the difference, asks, and replays.
 func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, driver app.Broker, place triage.Place, id string, options triage.ReplayOptions) (*broker.Stored, error) {
-	checker, err := r.NewCopyChecker(driver, &f.where.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+	config := moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun, SaveOriginal: newBackup(r)}
+	checker, err := r.NewCopyChecker(driver, &f.where.Management, config, f.acceptRisks)
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,8 @@ type exportFlags struct {
 	selector queuesession.Selector
 	file     string // empty for stdout
 	remove   bool
+
+	withoutHidden bool
 }
 
 // NewExport returns the command holdfast export.
@@ -41,6 +43,8 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 	f.selector.TrackIDs()
 	cmd.Flags().StringVar(&f.file, "file", "", "write to this new `FILE` instead of stdout; an existing file is never overwritten")
 	cmd.Flags().BoolVar(&f.remove, "remove", false, "remove each message once its line is safely on disk")
+	cmd.Flags().BoolVar(&f.withoutHidden, "without-hidden", false, "through a console, leave out hidden values instead of failing; such messages cannot be imported")
+	cmd.MarkFlagsMutuallyExclusive("remove", "without-hidden")
 	f.where.AddFilterOperands(cmd)
 	return cmd
 }
@@ -123,7 +127,8 @@ func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.S
 }
 
 func (f *exportFlags) exportStored(ctx context.Context, store *storesession.Session, selected failures.Filter) error {
-	return store.Export(ctx, failures.Request{Filter: selected, Limit: f.selector.Limit}, f.file, f.where.Why)
+	options := storesession.ExportOptions{File: f.file, Why: f.where.Why, WithoutHidden: f.withoutHidden}
+	return store.Export(ctx, failures.Request{Filter: selected, Limit: f.selector.Limit}, options)
 }
 
 // planRequest describes export --remove for stored messages: a discard that starts once they are on disk.

@@ -91,6 +91,9 @@ func newReplayChecker(session *queuesession.Session, f *replayFlags, options tri
 		Move:       queues.Move{Kind: queues.Replay, Paced: options.Rate > 0, Expires: options.Expiration != triage.ExpirationDrop},
 		Redirected: options.Force, ToOrigin: options.Route == triage.RouteOrigin, DryRun: f.dryRun,
 	}
+	if len(changes) > 0 || len(f.removeHeaders) > 0 {
+		config.SaveOriginal = newBackup(r)
+	}
 	if len(changes) > 0 {
 		editor := &replayEditor{r: r, changes: changes, author: r.AuditAction("").By, shown: map[int]bool{}}
 		config.Change = editor.change

@@ -131,6 +131,9 @@ func checkAction(session *storesession.Session, a *Action) error {
 func (v *View) checkAndPreview(ctx context.Context) error {
 	err := v.awaitTargetCheck(ctx)
 	risk, refused := queues.Refusal(v.Plan.Risks(&v.Snapshot.Status))
+	if !refused {
+		risk, refused = v.unconfirmedLimits()
+	}
 	if refused { // the error below names the risk, so the preview need not warn of it
 		v.warned = append(v.warned, risk.String())
 	}
@@ -151,7 +154,7 @@ func (v *View) confirmAndStart(ctx context.Context, a *Action, rest Rest) error 
 	if err != nil {
 		return err
 	}
-	options := storebackend.StartOptions{AcceptOverflow: v.confirmationAcceptsOverflow(), Schedule: a.Schedule}
+	options := storebackend.StartOptions{AcceptOverflow: v.confirmationAcceptsOverflow(), AcceptRisks: v.confirmedRisks(), Schedule: a.Schedule}
 	return v.Plans.Start(ctx, v.Plan.ID, options, v.AuditAction(v.Plan.Why))
 }
 

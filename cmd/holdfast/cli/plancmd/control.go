@@ -3,6 +3,7 @@ package plancmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -28,6 +30,12 @@ func (c *planCommands) start() *cobra.Command {
 		if options.DespiteFailures { // excludes the flags of a schedule, so conditions was empty
 			conditions = ", however many fail again"
 		}
+		if v.Plan.Kind == failures.Discard && v.Plan.OnCopy {
+			conditions = ", which cannot be undone"
+		}
+		if risk, lacksYes := v.unconfirmedLimits(); lacksYes && !slices.Contains(options.AcceptRisks, string(risk.Code)) {
+			return &moves.RefusedError{Risk: risk}
+		}
 		// Print the warnings before the question: the preview may have come before serve had checked the target queues.
 		if v.StdinTerminal && !v.Yes {
 			details, err := v.Plans.Details(ctx, &v.Plan, &v.Snapshot)
@@ -42,6 +50,7 @@ func (c *planCommands) start() *cobra.Command {
 			return err
 		}
 		options.AcceptOverflow = v.confirmationAcceptsOverflow()
+		options.AcceptRisks = append(options.AcceptRisks, v.confirmedRisks()...)
 		if err := v.Plans.Start(ctx, v.Plan.ID, options, v.AuditAction(c.why)); err != nil {
 			return err
 		}
@@ -62,6 +71,24 @@ func (c *planCommands) start() *cobra.Command {
 func (v *View) confirmationAcceptsOverflow() bool {
 	hasConfirmed := v.Yes || v.StdinTerminal
 	return queues.YesAcceptsOverflow(v.Plan.Risks(&v.Snapshot.Status)) && hasConfirmed
+}
+
+// unconfirmedLimits returns the risk that the limits of a target are unknown, if nobody can be asked about it.
+func (v *View) unconfirmedLimits() (queues.Risk, bool) {
+	risk, isUnchecked := queues.Unchecked(v.Plan.Risks(&v.Snapshot.Status))
+	return risk, isUnchecked && !v.Yes && !v.StdinTerminal
+}
+
+// confirmedRisks returns the codes that the person has accepted by confirming the start. Without them, serve would stop
+// the plan. --yes also answers for a check that serve has not finished, as when a management API does not respond.
+func (v *View) confirmedRisks() []string {
+	_, wasShown := queues.Unchecked(v.Plan.Risks(&v.Snapshot.Status))
+	isPending := v.Snapshot.Served && slices.ContainsFunc(v.Plan.Targets, v.targetUnchecked)
+	isAccepted := (wasShown && v.StdinTerminal) || (v.Yes && (wasShown || isPending))
+	if !isAccepted || v.Plan.Kind != failures.Replay || v.Plan.Stage == failures.Asked { // an approval is for the risks as they are
+		return nil
+	}
+	return []string{string(queues.UnknownLimits)}
 }
 
 // approve returns holdfast plan approve. A plan that needs a second person's approval waits in the stage Asked.

@@ -41,7 +41,7 @@ func (v *View) ExportItems(ctx context.Context, file string) error {
 		page.From = found.Next
 		if page.From == 0 { // that was the last page
 			slices.Sort(numbers)
-			return v.ExportNumbers(ctx, v.Plan.Filter, numbers, file, v.Plan.Why)
+			return v.ExportNumbers(ctx, v.Plan.Filter, numbers, storesession.ExportOptions{File: file, Why: v.Plan.Why})
 		}
 	}
 }

@@ -39,7 +39,7 @@ func newPlanNew(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 	flags := cmd.Flags()
 	request := &f.request
 	flags.BoolVar(&f.all, "all", false, "take all failed messages; without it, give a filter")
-	flags.BoolVar(&f.discard, "discard", false, "discard the messages; plan undo restores them")
+	flags.BoolVar(&f.discard, "discard", false, "discard the messages; in a failure store, plan undo restores them")
 	flags.BoolVar(&f.edit, "edit", false, "replay one message with changes, made in $EDITOR or by --body, --set-header and --remove-header")
 	flags.IntVar(&request.Limit, "limit", 0, "take only the oldest `N` messages")
 	flags.Float64Var(&request.Rate, "rate", 0, "at most `N` messages a second; 0 is no limit")

@@ -43,7 +43,7 @@ func (v *View) suggestNextSteps() {
 	}
 	// A discard can be undone until retention removes its messages. Fates counts the plan's messages by state.
 	retention := cmp.Or(plan.KeepClosed, v.Snapshot.Policy.KeepClosed) // a team's setting, or else the store's
-	if plan.Fates[failures.Discarded] > 0 && v.Snapshot.At.Sub(plan.ChangedAt) < retention {
+	if plan.Fates[failures.Discarded] > 0 && !plan.OnCopy && v.Snapshot.At.Sub(plan.ChangedAt) < retention {
 		v.Suggest("undo ("+textfmt.Age(retention)+")", v.subcommand("undo"))
 	}
 }

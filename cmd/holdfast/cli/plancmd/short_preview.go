@@ -58,6 +58,8 @@ func (v *View) question(s storebackend.Schedule, rest Rest) string {
 	}
 	isOtherQueue := func(queue string) bool { return queue != plan.Targets[0].Queue }
 	switch {
+	case plan.Kind == failures.Discard && plan.OnCopy:
+		return "Discard " + messages + " from the broker? This cannot be undone."
 	case plan.Kind == failures.Discard:
 		return "Discard " + messages + "?"
 	case len(plan.Targets) == 1 && !slices.ContainsFunc(rest.Queues, isOtherQueue):

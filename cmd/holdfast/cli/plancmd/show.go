@@ -62,6 +62,9 @@ func (v *View) show(ctx context.Context) error {
 		out.Field("tries", advice.RetryTerms(plan))
 	}
 	printPlanProgress(&out, plan)
+	for _, path := range plan.Backups {
+		out.Field("originals", "saved on serve's machine, in "+path)
+	}
 	v.warn(details.Warnings)
 	return nil
 }

@@ -74,7 +74,11 @@ func (v *View) waitAndRefresh(ctx context.Context) error {
 func (v *View) afterStart(ctx context.Context, wait time.Duration) error {
 	if v.Plan.Kind == failures.Discard {
 		if err := v.Plans.FinishDiscard(ctx, v.Plan.ID); err != nil {
-			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. To take it back: %s", v.subcommand("undo")))
+			advice := "To take it back: " + v.subcommand("undo")
+			if v.Plan.OnCopy {
+				advice = "To stop it: " + v.subcommand("cancel")
+			}
+			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. %s", advice))
 		}
 	}
 	if err := v.awaitReleaseCheck(ctx); err != nil {

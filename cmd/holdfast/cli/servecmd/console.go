@@ -43,6 +43,7 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 			"if you replay or discard it, after a preview.\n\n" +
 			"Without a name it finds the queues itself. On RabbitMQ it asks the management API.\n" +
 			"On RocketMQ, name each queue, or its dead-letter queue.\n\n" +
+			"On Linux, it admits only you, root and the group holdfast, unless you pass --all-local-users.\n" +
 			"On any address but localhost, it needs a way to sign in, as serve does: see docs/run/access.md.",
 		Example: "  holdfast console\n  holdfast console orders invoices.dlq\n  holdfast console --print-config > serve.yaml",
 		Args: func(_ *cobra.Command, names []string) error {
@@ -57,6 +58,7 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.address, "listen", "", "serve on this `ADDRESS`; default "+defaultConsoleAddress+", or a free port")
 	flags.BoolVar(&f.allowSideEffects, "allow-side-effects", false, "read each queue once even if that has side effects, such as counting as a delivery")
 	flags.BoolVar(&f.printConfig, "print-config", false, "print a file with which holdfast serve keeps these messages for good, then exit")
+	f.config.AddAllLocalUsers(cmd)
 	f.config.AddFile(cmd)
 	flags.Lookup("config").Usage = "serve's YAML `FILE`, for sign-in and hidden values; its store is not used; default $HOLDFAST_CONFIG"
 	f.management.AddURL(cmd)

@@ -81,6 +81,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	f.config.AddWebhook(cmd)
 	flags.BoolVar(&f.checkOnly, "check", false, "check the configuration and connect to everything that it names, then exit; changes nothing")
 	flags.BoolVar(&f.testWebhooks, "test-webhooks", false, "send a test notification to each webhook of the configuration, then exit")
+	f.config.AddAllLocalUsers(cmd)
 	f.config.AddFile(cmd)
 	f.monitor.add(cmd)
 	f.log.Add(cmd)

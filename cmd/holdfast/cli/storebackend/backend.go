@@ -50,8 +50,9 @@ type Messages interface {
 	Open(ctx context.Context, number int64, bodyBytes int) (Message, error)
 
 	// Export writes the messages with these numbers as JSON lines, and records that in the audit log. A console selects
-	// them again by f, so they must be the oldest messages that match f.
-	Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (Exported, error)
+	// them again by f, so they must be the oldest messages that match f. It refuses messages with hidden values,
+	// unless withoutHidden lets it leave those values out.
+	Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, withoutHidden bool, by failures.Act) (Exported, error)
 }
 
 // Groups lists and changes groups, which are the messages that failed for the same reason. A person can split a group

@@ -49,7 +49,7 @@ func (ms localMessages) Open(ctx context.Context, number int64, bodyBytes int) (
 	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})}, nil
 }
 
-func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (done Exported, err error) {
+func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, _ bool, by failures.Act) (done Exported, err error) {
 	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
 		return done, err
 	}

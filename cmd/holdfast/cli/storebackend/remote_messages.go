@@ -154,10 +154,10 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bodyBytes int) 
 
 // Export downloads the messages of f up to the highest of numbers, because the console's export takes a filter. It
 // copies at most len(numbers) of them to w. numbers must not be empty.
-func (ms remoteMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (done Exported, err error) {
+func (ms remoteMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, withoutHidden bool, by failures.Act) (done Exported, err error) {
 	f = f.Without("upto").And("upto", fmt.Sprint(slices.Max(numbers)))
 	defer stopSearchIfCancelled(ctx, ms.api, f)
-	file, err := ms.api.Download(ctx, "export", params("q", f, "why", by.Why))
+	file, err := ms.api.Download(ctx, "export", params("q", f, "without_hidden", withoutHidden, "why", by.Why))
 	if err != nil {
 		return done, err
 	}

@@ -62,18 +62,16 @@ func (s *fixture) replayThreeTimes(target func(*broker.Stored) broker.Target) {
 func halfDoneStaysParked(s *fixture) {
 	s.publish("a")
 	var calls atomic.Int64
-	consumer := s.startConsumer(s.client, func(ctx context.Context, m *holdfast.Message) error {
+	consumer := s.startConsumer(s.client, func(ctx context.Context, _ *holdfast.Message) error {
 		if calls.Add(1) == 1 {
 			handlercall.MemoOf(ctx).AddInboxUse(handlercall.Recorded)
 			return errFail
 		}
-		if m.Headers[broker.HeaderRecorded] == nil {
-			s.Errorf("call %d lacks the note, which another process would not know", calls.Load())
-		}
 		handlercall.MemoOf(ctx).AddInboxUse(handlercall.Duplicate)
 		return nil
 	})
-	if c := s.awaitOneParked().Capture; c.Attempt != 2 || c.Recorded != 1 || c.Cause != errFail.Error() {
+	// Two failures show that the retry had failure headers, so that another process would have parked it too.
+	if c := s.awaitOneParked().Capture; c.Attempt != 2 || c.Failures != 2 || c.Recorded != 1 || c.Cause != errFail.Error() {
 		s.Errorf("parked with %+v", *c)
 	}
 	if hasOwnSifter.met(s.env) {

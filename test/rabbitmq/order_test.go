@@ -150,3 +150,27 @@ func TestOrder_holds_through_a_restart_on_a_quorum_queue(t *testing.T) {
 		stop()
 	}
 }
+
+func TestOrder_of_a_slow_key_stops_no_other(t *testing.T) {
+	t.Parallel()
+	eachSource(t, func(p *fixture, _ string) {
+		const backlog, others = 450, 3
+		c := &sequenceChecker{t: p.T, last: map[string]int32{}}
+		p.publishSequences(backlog+others, func(i int) int { return max(i-backlog+1, 0) })
+		p.wantDepth("orders", backlog+others)
+		released, release := context.WithCancel(p.Context())
+		defer release()
+		cfg := c.config()
+		cfg.Concurrency, cfg.Prefetch = 24, 1000
+		cfg.Handler = func(ctx context.Context, m *holdfast.Message) error {
+			if m.ID == "1" {
+				<-released.Done()
+			}
+			return c.handle(ctx, m)
+		}
+		defer p.startOrdered(p.url, cfg)()
+		c.await(1 + others)
+		release()
+		c.await(backlog + others)
+	})
+}

@@ -30,7 +30,7 @@ const (
 const (
 	rabbitMQLosses = "^TestNoLoss|^TestTopology$|QueueDeletedUnderTheSession$/./^quorum$|^TestRemovedReturnBinding$|^TestExpiration|^TestCycleIsDropped$|" +
 		"^TestDrainRefuses|^TestDrainGivesBack|^TestDrainSpares|^TestBrowsingDeletesNo|^TestSiftJoinsParts$|^TestReleaseToAFullSource$|" +
-		"^TestReplayPushesNothingOut$|^TestNeighbourWithTheName|^TestSiftOfAnUndeliverableMessage$/./^classic$|^TestRepairOfAFaultHidden/./^classic$"
+		"^TestOrder_of_a_slow_key_|^TestReplayPushesNothingOut$|^TestNeighbourWithTheName|^TestSiftOfAnUndeliverableMessage$/./^classic$|^TestRepairOfAFaultHidden/./^classic$"
 	kafkaLosses = "^TestNoLoss|^TestOffsets_with_|^TestOffsets_that_|^TestOffsets_beyond_|^TestNewPartition_|^TestNewGroup_|^TestRecreatedTopic_|^TestReset_|" +
 		"^TestDeclare_starts_|^TestServer_without_topic_ids_|^TestTopics_that_would_delete_|^TestRebalance_takes_|^TestList_that_changes_|^TestTransactions_"
 	jetStreamLosses = "^TestNoLoss|^TestDrain_deletes_|^TestReplayTo|DeliveriesComeBackAtOnce$|^TestLossyStreams|^TestCopiesInFlight|^TestResume|^TestRetention$|" +

@@ -107,6 +107,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 			s.consumer.copies.Poll() // notes whether the broker has stopped confirming them
 			s.bypassStuckCopies()
 			s.consumer.reviewGrownPrefetch() // lets it shrink even if no message comes
+			s.consumer.reviewSlowKeys()      // lets the dispatcher fetch past them
 			s.consumer.saturation.poll(s)    // warns if a higher Concurrency would be faster
 			s.updateCondition()              // reports whether the service is well, busy or failing
 			s.updateHanging()                // while all calls hang, the consumer may stop prefetching

@@ -59,6 +59,8 @@ type adaptiveTimeouts struct {
 	maxPrefetchWait atomic.Int64 // limit for the wait of a prefetched message
 	ignoredOnce     atomic.Bool  // adaptTimeouts has ignored one doubtful timeout, and will believe the next
 
+	fetchedPastKey atomic.Bool // since the last timeout, the dispatcher has taken more messages because of a slow key
+
 	// Written by the driver's callbacks.
 	longestSettled atomic.Int64              // the longest handler call whose message could still be settled
 	overdueAt      atomic.Pointer[time.Time] // when the broker last took a message back without ending the session
@@ -127,8 +129,9 @@ func (c *Consumer) adaptTimeouts() {
 	if ran < time.Duration(c.timeouts.longestSettled.Load())*3/4 {
 		return // much longer calls have been settled, so the call at fault is none of those that still run
 	}
-	prefetches := c.copies.PrefetchSize() > c.cfg.Concurrency // it takes more messages than it can run at once
-	if prefetches && ran < 2*waited {                         // the wait in the prefetch is over a third of the time
+	// It prefetches if it takes more messages than it can run at once.
+	prefetches := c.timeouts.fetchedPastKey.Swap(false) || c.copies.PrefetchSize() > c.cfg.Concurrency
+	if prefetches && ran < 2*waited { // the wait in the prefetch is over a third of the time
 		c.timeouts.maxPrefetchWait.Store(int64(waited / 4)) // well below the wait that was too long
 		c.emit(Event{Kind: EventWarning, Duration: waited, Text: fmt.Sprintf(
 			"the broker took a message away that had waited here for too long: with handlers that take %v, %d prefetched messages are too many; the consumer now prefetches fewer",

@@ -346,7 +346,8 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
 /**
  * Records a message, or an id, in the inbox. It resolves to true if that is new.
  * `consumer` is the name under which the ids are kept: give each queue its own. If you take the id from the body, add
- * the event's type to it. This function warns if one id comes from two queues, or with two types.
+ * the event's type to it. If the inbox has the id from another queue or type, this throws Hold, with the commands that
+ * declare whether the two do the same work.
  * If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the message is parked
  * as possibly half done. Set `doneAtCommit` if the work after the commit may be skipped, or is also done for a duplicate.
  * It throws an Outage if the database needs holdfast migrate.

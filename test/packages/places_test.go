@@ -12,16 +12,29 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-func TestEachClientWarnsOfOneIDFromTwoPlaces(t *testing.T) {
+func TestEachClientKeepsOneIDFromTwoPlaces(t *testing.T) {
 	for l := range databaseClients {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			onEachDatabase(t, l, func(t *testing.T, s *service) {
-				s.run("places", s.clientsOfOnce()...)
-				s.wantOnePaymentForEachClient(t)
+				s.run("places", append([]string{"kept"}, s.clientsOfOnce()...)...)
+				s.wantPayments(t, 2, 1)
+				s.runPrinted("different --consumer 'billing' --queue 'orders' --queue 'mail'")
+				s.runPrinted("same --consumer 'billing' --queue 'orders' --queue 'renamed'")
+				s.run("places", append([]string{"declared"}, s.clientsOfOnce()...)...)
+				s.wantPayments(t, 2, 2)
 			})
 		})
 	}
+}
+
+// runPrinted runs a command of holdfast inbox that the project's output has. Its words have no spaces.
+func (p *project) runPrinted(command string) {
+	p.t.Helper()
+	if !strings.Contains(p.output(), "`holdfast inbox "+command+"`") {
+		p.t.Fatalf("no error has the command holdfast inbox %s", command)
+	}
+	p.holdfast("inbox " + strings.ReplaceAll(command, "'", ""))
 }
 
 func TestEachClientReportsAnOutageUntilTheTablesAreMigrated(t *testing.T) {
@@ -35,19 +48,19 @@ func TestEachClientReportsAnOutageUntilTheTablesAreMigrated(t *testing.T) {
 					s.run("unmigrated", refused...)
 					script, err := mysql.Script(mysql.Layout{}, false)
 					must(t, err)
-					s.ask(strings.SplitAfter(script, "VALUES (2);\n")[0])
+					s.ask(strings.SplitAfter(script, "VALUES (3);\n")[0])
 				} else {
 					const dropTables = "ALTER TABLE payments SET SCHEMA public; DROP SCHEMA holdfast CASCADE"
 					s.useDatabase(dropTables)
 					s.run("unmigrated", refused...)
 					script, err := postgres.Script(postgres.Layout{}, false)
 					must(t, err)
-					s.ask = s.useDatabase(dropTables, strings.SplitAfter(script, "VALUES (7, true);\n")[0])
+					s.ask = s.useDatabase(dropTables, strings.SplitAfter(script, "VALUES (8, true);\n")[0])
 				}
 				s.run("unmigrated", refused...)
 				s.holdfast("migrate")
 				s.run("unmigrated", append([]string{"done"}, s.clientsOfOnce()...)...)
-				s.wantOnePaymentForEachClient(t)
+				s.wantPayments(t, 1, 1)
 			})
 		})
 	}
@@ -58,10 +71,11 @@ func (s *service) clientsOfOnce() []string {
 	return slices.DeleteFunc(s.clients(), func(name string) bool { return name == "prisma_by_hand" })
 }
 
-func (s *service) wantOnePaymentForEachClient(t *testing.T) {
+func (s *service) wantPayments(t *testing.T, ordersOfClient, paymentsOfOrder int) {
 	t.Helper()
 	got := s.ask("SELECT concat(count(*), ' for ', count(DISTINCT order_id)) FROM payments")
-	if want := fmt.Sprintf("%d for %[1]d", len(s.clientsOfOnce())); got != want {
+	orders := ordersOfClient * len(s.clientsOfOnce())
+	if want := fmt.Sprintf("%d for %d", orders*paymentsOfOrder, orders); got != want {
 		t.Errorf("there are %s orders, want %s", got, want)
 	}
 }

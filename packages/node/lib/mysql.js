@@ -2,7 +2,7 @@
 // Calls the procedures of the inbox and the outbox on MySQL and MariaDB. `prefix` begins the names of their objects.
 //
 // The inbox is a table with a record for each handled message, by consumer and id. A record also notes its
-// message's "place": the columns first_queue and first_type, which the procedure once_from fills.
+// message's "place", which is its queue and type.
 // The outbox is a table of messages to publish.
 
 const { randomUUID } = require("./builtins");
@@ -33,10 +33,10 @@ function call(client, procedure, values) {
  */
 async function callOnce(client, prefix, consumer, id, place) {
   let answer = place
-    ? await call(client, `${prefix}_once_from`, [consumer, id, place.queue, place.type])
+    ? await call(client, `${prefix}_once_from_v4`, [consumer, id, place.queue, place.type])
     : await call(client, `${prefix}_once`, [consumer, id]);
   if (client.cannotReadProcedures) {
-    // Prisma garbles a procedure's rows. The procedure counts each repeat in duplicates, so 0 means that the id is new.
+    // Prisma garbles a procedure's rows. The procedure counts each repeat in duplicates, so 0 means that the message is new.
     answer = await client.query(`SELECT duplicates = 0 FROM \`${prefix}_inbox\` WHERE ${recordCondition}`, encoded([consumer, id]));
   }
   /** @type {Record<string, boolean | undefined>} the program's typeCast may turn 0 and 1 into booleans */
@@ -45,13 +45,12 @@ async function callOnce(client, prefix, consumer, id, place) {
 }
 
 /**
- * Resolves to the record's queue and type in hex, with a space between them. It locks the row, because a plain read
- * would fix the transaction's snapshot.
- * @type {(client: Client, prefix: string, consumer: string, id: unknown) => Promise<string | undefined>}
+ * Resolves to the whole text of the error for an id from another place. MySQL's errors are too short for it, so the
+ * procedure leaves it in a variable. It comes in hex, which no driver or character set changes.
+ * @type {(client: Client) => Promise<string>}
  */
-async function firstPlaceOnMySQL(client, prefix, consumer, id) {
-  const columns = "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))";
-  return firstValue(await client.query(`SELECT ${columns} AS result FROM \`${prefix}_inbox\` WHERE ${recordCondition} FOR UPDATE`, encoded([consumer, id])));
+async function wholeErrorOnMySQL(client) {
+  return Buffer.from(firstValue(await client.query("SELECT HEX(@holdfast_error) AS result", [])) ?? "", "hex").toString();
 }
 
 /**
@@ -75,4 +74,4 @@ function newID() {
   return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
-module.exports = { callAdd, callOnce, firstPlaceOnMySQL };
+module.exports = { callAdd, callOnce, wholeErrorOnMySQL };

@@ -74,7 +74,7 @@ class Queue {
   async run(messages) {
     const handler = this.handlerOf(messages[0]);
     if (!handler) return [failed(new Park(`no handler for the message type ${JSON.stringify(typeOf(messages[0]).slice(0, maxQuotedLength))}`))];
-    const results = await inCall(messages, this.#log, () => {
+    const results = await inCall(messages, () => {
       beginInboxUse(messages);
       return handler.run(messages);
     });

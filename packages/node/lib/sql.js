@@ -3,20 +3,20 @@
 // transaction.
 //
 // The inbox is a table with a record for each handled message, by which `once` recognises duplicates. A record also
-// notes its message's "place", which is its queue and type, so that an id from two places gets a warning. The outbox is
-// a table of messages that a relay publishes after the commit.
+// notes its message's "place", which is its queue and type, so that an id from another place is no duplicate. The outbox
+// is a table of messages that a relay publishes after the commit.
 
 const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
 const { guardTransaction, watchRecords } = require("./commits");
-const { callAdd, callOnce, firstPlaceOnMySQL } = require("./mysql");
-const { placeOf, warnOfTwoPlaces } = require("./places");
+const { callAdd, callOnce, wholeErrorOnMySQL } = require("./mysql");
+const { placeOf } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
 const { noteAnswer } = require("./records");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
-const { Outage, Park } = require("./verdicts");
+const { Hold, Outage, Park } = require("./verdicts");
 
 /** @import * as declared from "../index" */
 /** @import { Client } from "./clients" */
@@ -106,33 +106,24 @@ function outboxArgument([name, value]) {
 const unmigratedErrors = [
   /schema "\w+" does not exist/,
   /\.once\((unknown|text|character varying), (unknown|text|character varying|smallint|integer|bigint|uuid)[,)]/,
-  /_once(_from)? does not exist|Unknown column 'first_/,
+  /_once(_from_v4)? does not exist/,
 ];
 
-/**
- * Returns an Outage if error says that the tables are missing or too old, and otherwise error. The package first sees the
- * database inside a handler, where a plain error would spend the attempts of good messages, and park some of them.
- * @type {(error: any, schema: string) => unknown}
- */
-function outageIfUnmigrated(error, schema) {
-  const text = `${error}\n${error?.cause}`; // Drizzle has the database's text only in the cause
-  if (!unmigratedErrors.some((pattern) => pattern.test(text))) return error;
-  const advice = `run holdfast migrate, or check that the schema "${schema}" is the right one`;
-  return new Outage(`the inbox's tables are missing or too old: ${advice}`, { cause: error });
-}
+// The database's error for an id from another place, within whatever a library adds to it.
+const otherPlaceError = /the inbox has this id from another queue or type, so the message is kept\..*?(need a replay|says what to run)/s;
 
 /**
- * Reads the place of a duplicate's record. It comes as "QUEUE TYPE", each in hex, which no driver or character set
- * changes.
- * @type {(client: Client, schema: string, consumer: string, id: unknown) => Promise<Place>}
+ * Throws the verdict that an error of the database stands for, or else that error. Old tables are an Outage. The package
+ * first sees the database inside a handler, where a plain error would spend the attempts of good messages, and park some.
+ * @type {(error: any, client: Client, schema: string) => Promise<never>}
  */
-async function firstPlace(client, schema, consumer, id) {
-  const columns = ["first_queue", "first_type"].map((name) => `encode(convert_to(coalesce(${name}, ''), 'UTF8'), 'hex')`).join(" || ' ' || ");
-  const answer = await (client.isMySQL
-    ? firstPlaceOnMySQL(client, checkedIdentifier(schema), consumer, id)
-    : selectValue(client, `(SELECT ${columns} FROM ${quoted(schema)}.inbox WHERE consumer = $1 AND id = $2)`, [consumer, String(id)]));
-  const [queue = "", type = ""] = String(answer ?? "").split(" ").map((hex) => Buffer.from(hex, "hex").toString());
-  return { queue, type };
+async function throwVerdict(error, client, schema) {
+  const text = `${error}\n${error?.cause}`; // Drizzle has the database's text only in the cause
+  const otherPlace = otherPlaceError.exec(text);
+  if (otherPlace) throw new Hold(client.isMySQL ? await wholeErrorOnMySQL(client) : otherPlace[0]);
+  if (!unmigratedErrors.some((pattern) => pattern.test(text))) throw error;
+  const advice = `run holdfast migrate, or check that the schema "${schema}" is the right one`;
+  throw new Outage(`the inbox's tables are missing or too old: ${advice}`, { cause: error });
 }
 
 /**
@@ -142,17 +133,8 @@ async function firstPlace(client, schema, consumer, id) {
 function record(client, schema, consumer, id, place) {
   if (client.isMySQL) return callOnce(client, checkedIdentifier(schema), asText("consumer", consumer), id, place);
   if (!place) return selectValue(client, `${quoted(schema)}.once($1, $2)`, [consumer, id]);
-  return selectValue(client, `${quoted(schema)}.once($1, $2, $3, $4)`, [consumer, id, place.queue, place.type]);
-}
-
-/**
- * Like record, but warns if a duplicate's place differs from the first one.
- * @type {(client: Client, schema: string, consumer: string, id: unknown, place?: Place) => Promise<unknown>}
- */
-async function recordAndCompare(client, schema, consumer, id, place) {
-  const isNew = await record(client, schema, consumer, id, place).catch((error) => Promise.reject(outageIfUnmigrated(error, schema)));
-  if (place && isNew === false) warnOfTwoPlaces(consumer, await firstPlace(client, schema, consumer, id), place);
-  return isNew;
+  // 9 is the version of the tables that compares places. Older ones have no function with that argument.
+  return selectValue(client, `${quoted(schema)}.once($1, $2, $3, $4, 9)`, [consumer, id, place.queue, place.type]);
 }
 
 /** @type {typeof declared.once} */
@@ -160,7 +142,7 @@ async function once(transaction, consumer, message, { schema = "holdfast", doneA
   const id = inboxId(message);
   const place = placeOf(message);
   const isNew = await write(transaction, async (client) => {
-    const answer = await recordAndCompare(client, schema, consumer, id, place);
+    const answer = await record(client, schema, consumer, id, place).catch((error) => throwVerdict(error, client, schema));
     if (typeof answer !== "boolean") return answer;
     // Prisma hides its connection, but makes an object for each transaction.
     const about = client.driver ? { watched: watchRecords(client.driver) } : { transaction: client.cannotReadProcedures ? transaction : undefined };

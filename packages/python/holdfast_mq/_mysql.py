@@ -1,8 +1,7 @@
 """Writes the statements for MySQL and MariaDB, and knows which errors end a transaction there.
 
 A statement is SQL with a {name} for each parameter, and the values by name. A record is a row of the inbox table,
-which has the ids of handled messages. A record also notes its message's "place": the columns first_queue and
-first_type, which the procedure once_from fills.
+which has the ids of handled messages.
 """
 
 import json
@@ -29,15 +28,11 @@ def call(procedure: str, arguments: Mapping[str, str | bytes | None]) -> tuple[s
     return f"CALL `{procedure}`({parameters})", {name: _base64(value) for name, value in arguments.items()}
 
 
-def find_record(table: str, consumer: str | None, message_id: str, column: str = "1") -> tuple[str, dict[str, str | None]]:
-    sql = f"SELECT {column} FROM `{table}` WHERE consumer = FROM_BASE64({{consumer}}) AND id = FROM_BASE64({{id}})"
-    return sql, {"consumer": _base64(consumer), "id": _base64(message_id)}
-
-
-def first_place(table: str, consumer: str | None, message_id: str) -> tuple[str, dict[str, str | None]]:
-    """Returns the query for a record's queue and type. They come in hex, with a space between them."""
-    sql, values = find_record(table, consumer, message_id, "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))")
-    return f"SELECT ({sql} FOR UPDATE)", values  # a read without a lock would fix the transaction's snapshot
+def find_record(table: str, consumer: str | None, message_id: str, place: str) -> tuple[str, dict[str, str | None]]:
+    """Returns a query that gives a row if the record exists, and the list of its places has the text place."""
+    places = "CONCAT_WS(' ', '', LOWER(CONCAT(HEX(COALESCE(first_queue, '')), ':', HEX(COALESCE(first_type, '')))), later_places, '')"
+    sql = f"SELECT 1 FROM `{table}` WHERE consumer = FROM_BASE64({{consumer}}) AND id = FROM_BASE64({{id}}) AND LOCATE(FROM_BASE64({{place}}), CAST({places} AS BINARY))"
+    return sql, {"consumer": _base64(consumer), "id": _base64(message_id), "place": _base64(place)}
 
 
 def _base64(value: str | bytes | None) -> str | None:

@@ -16,7 +16,7 @@ from . import _clients, _django, _mysql, _sqlalchemy
 from ._body import encode
 from ._clients import Statement
 from ._commits import Record, Write
-from ._inbox_call import InboxCall
+from ._inbox_call import WHOLE_ERROR, InboxCall, hold_for
 from ._message import Message
 from ._outer_transaction import outer_transaction_of, run_async
 from ._places import place_of
@@ -50,7 +50,8 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
     SQLAlchemy, prefer the session of atomic_session.
 
     consumer is the name under which the ids are kept. Give each queue its own name. If you take the id from the
-    body, add the event's type to it. This function warns if one id comes from two queues, or with two types.
+    body, add the event's type to it. If the inbox has the id from another queue or type, this raises Hold, with the
+    commands that declare whether the two do the same work.
 
     If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the message is
     parked as possibly half done. Pass done_at_commit=True if the work after the commit may be skipped, or is also
@@ -66,10 +67,11 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
         is_new = outer.record(record, lambda connection: record.answer(_insert(connection, mysql, call)))
         return record.report(outer.watched() if is_new else None)
     watched = None
-    is_new = record.answer(_insert(transaction, mysql, call))
+    is_first = _insert(transaction, mysql, call)
+    is_new = record.answer(is_first)
     # Django can hide a rollback, so it is checked after the commit that the record exists.
     if is_new and _clients.is_django(transaction):
-        lookup = _clients.for_cursor(_find_record(mysql, schema, consumer, message_id))
+        lookup = _clients.for_cursor(call.find_record(is_first=is_first))
         _django.expect_commit(transaction, record, lookup)
         watched = _django.watched(transaction)
     if is_new and _clients.is_sqlalchemy(transaction):
@@ -114,30 +116,23 @@ async def add_to_outbox_async(transaction: Any, destination: str, key: str, body
 
 
 def _insert(transaction: Any, mysql: bool, call: InboxCall) -> bool:
-    """Inserts the record, and returns True if it is new.
-
-    The record notes the message's place: its queue and type. A duplicate from another place gets a warning.
-    """
+    """Inserts the record, and returns True if it is new."""
     try:
-        is_new = _is_new(_write(transaction, mysql, call.record()))
+        return _is_new(_write(transaction, mysql, call.record()))
     except Exception as error:
-        call.raise_if_unmigrated(error)
+        if call.raise_verdict(error):
+            raise hold_for(_clients.select(transaction, WHOLE_ERROR)) from None
         raise
-    if not is_new and (lookup := call.first_place_query()):
-        call.compare_places(_clients.select(transaction, lookup))
-    return is_new
 
 
 async def _insert_async(transaction: Any, call: InboxCall) -> bool:
     """Like _insert, for async connections."""
     try:
-        is_new = _is_new(await _write_async(transaction, call.record()))
+        return _is_new(await _write_async(transaction, call.record()))
     except Exception as error:
-        call.raise_if_unmigrated(error)
+        if call.raise_verdict(error):
+            raise hold_for(await _clients.select_async(transaction, WHOLE_ERROR)) from None
         raise
-    if not is_new and (lookup := call.first_place_query()):
-        call.compare_places(await _clients.select_async(transaction, lookup))
-    return is_new
 
 
 def _is_new(answer: object) -> bool:
@@ -179,14 +174,6 @@ def _inbox_id(message: Message | str | bytes) -> Any:
 
 def _new_record(schema: str, consumer: str, message: Message | str | bytes, done_at_commit: bool) -> Record:
     return Record((schema, consumer, as_key("the id", _inbox_id(message))), message, done_at_commit=done_at_commit)
-
-
-def _find_record(mysql: bool, schema: str, consumer: str, message_id: object) -> Statement:
-    """Returns a query that gives a row if the record exists."""
-    if mysql:
-        return _mysql.find_record(f"{_checked_identifier(schema)}_inbox", _argument("consumer", consumer), as_key("the id", message_id))
-    sql = f"SELECT 1 FROM {_quoted(schema)}.inbox WHERE consumer = {{consumer}} AND id = CAST({{id}} AS text)"
-    return sql, {"consumer": consumer, "id": message_id}
 
 
 def _add_statement(mysql: bool, schema: str, destination: str, key: str, body: object, options: Mapping[str, Any]) -> Statement:

@@ -1,7 +1,10 @@
-"""Gives one id to two queues through each client, and then to two types."""
+"""Gives one id to two queues through each client, and then to two types. The first argument is the stage:
+
+- kept: nothing is declared. It prints the errors, whose commands the test runs.
+- declared: the queue mail does different work than orders, and the queue renamed does the same.
+"""
 
 import inspect
-import logging
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -10,16 +13,7 @@ from clients import CLIENTS, connect
 from holdfast_mq import App, Message, once
 
 PAY = "INSERT INTO payments (order_id) VALUES ({})"
-warnings = []
-
-
-class Collector(logging.Handler):
-    def emit(self, record):
-        if "two places" in record.getMessage():
-            warnings.append(record.getMessage())
-
-
-logging.getLogger("holdfast_mq").addHandler(Collector())
+DECLARED = sys.argv[1] == "declared"
 
 
 @dataclass
@@ -27,12 +21,12 @@ class Order:
     id: int
 
 
-def deliver(app, queue, order_id, warning="", **fields):
-    warnings.clear()
+def deliver(app, queue, order_id, kept="", **fields):
     result = app.test(queue, {"id": order_id}, **{"id": f"order-{order_id}", **fields})
-    if result.error:
-        raise result.error
-    assert [warning in text for text in warnings] == ([True] if warning else []), (queue, fields, warnings)
+    assert result.verdict == ("hold" if kept else "done"), (queue, fields, result)
+    if kept:
+        assert kept in str(result.error) and str(result.error).endswith("need a replay"), result
+        print(result.error)
 
 
 def use(name, client, order_id):
@@ -46,13 +40,16 @@ def use(name, client, order_id):
         await client.bill(Order(**order), message, pay)
 
     app = App()
-    for queue in ("orders", name):
+    for queue in ("orders", "mail", "renamed"):
         app.handler(queue)(handle_async if inspect.iscoroutinefunction(client.bill) else handle)
-    deliver(app, "orders", order_id, type="é(1);")
-    deliver(app, "orders", order_id, type="é(1);")
-    places = "; ".join(f"queue '{queue}', type 'é(1);'" for queue in sorted(["orders", name]))
-    deliver(app, name, order_id, places, type="é(1);")
-    deliver(app, name, order_id, type="é(1);")
+    kind = "é(1);'"
+    for turn, (first, second) in enumerate([("orders", "mail"), ("mail", "orders")]):
+        number = 2 * order_id + turn
+        for _ in range(2):
+            deliver(app, first, number, type=kind)
+            kept = f"""from queue '{first}', type 'é(1);'"'"'', and now from queue '{second}'"""
+            deliver(app, second, number, "" if DECLARED else kept, type=kind)
+    deliver(app, "renamed", 2 * order_id, "" if DECLARED else "--queue 'orders' --queue 'renamed'`", type=kind)
 
 
 class Counting:
@@ -71,8 +68,10 @@ def use_ids_from_the_body():
     connection = Counting()
 
     def record(message_id):
-        once(connection, "billing", message_id)
-        connection.db.commit()
+        try:
+            once(connection, "billing", message_id)
+        finally:
+            connection.db.commit()
 
     app = App()
     app.handler("events")(lambda order, _: record(str(order["id"])))
@@ -80,7 +79,7 @@ def use_ids_from_the_body():
     app.handler("batches", batch=10)(lambda orders, _: record(str(orders[0]["id"])))
     deliver(app, "events", 900, key="paid")
     deliver(app, "events", 900, key="events")
-    deliver(app, "events", 900, "type 'paid'; queue 'events', type 'refunded'", key="refunded")
+    deliver(app, "events", 900, "--queue 'events' --type 'paid' --type 'refunded'`", key="refunded")
     deliver(app, "threads", 900, "queue 'threads'", id="900")
     deliver(app, "batches", 900, "queue 'batches'")
     record("901")  # outside a handler
@@ -88,14 +87,15 @@ def use_ids_from_the_body():
     connection.statements = 0
     deliver(app, "events", 902, type="a\0b")
     deliver(app, "events", 903, type="é" * 513)
-    assert connection.statements == 2, connection.statements
+    deliver(app, "events", 903)
+    assert connection.statements == 3, connection.statements
 
 
 def read_after_once():
     """A handler that locks a row and then reads others counts on seeing what was committed until then."""
     db, rival = connect(), connect()
-    for _ in range(2):  # as a new message, and as its duplicate
-        once(db, "snapshot", Message(id="1", queue="orders"))
+    for queue, is_new in [("orders", True), ("orders", False), ("mail", True), ("renamed", False)]:
+        assert once(db, "billing", Message(id="snapshot", queue=queue)) == is_new
     rival.cursor().execute("INSERT INTO payments (order_id) VALUES (-1)")
     rival.commit()
     cursor = db.cursor()
@@ -105,8 +105,10 @@ def read_after_once():
     db.commit()
 
 
-for order_id, name in enumerate(sys.argv[1:], 1):
+for order_id, name in enumerate(sys.argv[2:], 1):
     print(name, flush=True)
     use(name, CLIENTS[name](), order_id)
-use_ids_from_the_body()
-read_after_once()
+if DECLARED:
+    read_after_once()
+else:
+    use_ids_from_the_body()

@@ -110,6 +110,13 @@ func (m MySQL) SQL(t testing.TB, statements string) string {
 		"--host="+u.Hostname(), "--port="+u.Port(), "--user="+u.User.Username(), strings.TrimPrefix(u.Path, "/"))
 }
 
+// SQLAsOwner is [MySQL.SQL] with the privileges of User, who then owns the procedures that it creates.
+func (m MySQL) SQLAsOwner(t testing.TB, statements string) string {
+	t.Helper()
+	m.AdminURL = m.URL
+	return m.SQL(t, statements)
+}
+
 // runMySQLScript runs scripts/mysql with additional environment variables and this stdin, and returns its stdout.
 func runMySQLScript(t testing.TB, env []string, input string, args ...string) string {
 	t.Helper()

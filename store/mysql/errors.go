@@ -33,6 +33,7 @@ const (
 	codeLockTimeout     = 1205
 	codeDeadlock        = 1213
 	codeUserLimit       = 1226 // the account has used up a quota, such as its queries per hour
+	codeNeedsPrivilege  = 1227 // a global one
 	codeReadOnlyOption  = 1290 // a server option, such as read_only, forbids the statement
 	codeDoesNotExist    = 1305 // a procedure or a savepoint
 	codeInterrupted     = 1317

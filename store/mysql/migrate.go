@@ -92,6 +92,8 @@ func (s *Store) Migrate(ctx context.Context) error {
 	switch code := serverError(err).Number; {
 	case code == codeLockTimeout:
 		return fmt.Errorf("%w; end that transaction, or stop the handlers for a moment, and run holdfast migrate again", err)
+	case code == codeNeedsPrivilege: // on MySQL, only an administrator may replace a procedure that one has created
+		return fmt.Errorf("%w; run holdfast migrate as the user who has created the procedures", err)
 	case code == codeDatabaseDenied, isDenied(err):
 		return fmt.Errorf("%w; run holdfast migrate as a user who has ALL on the database", err)
 	}

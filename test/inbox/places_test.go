@@ -168,7 +168,7 @@ func TestOnce_runs_each_place_once_among_concurrent_transactions(t *testing.T) {
 	})
 }
 
-func TestPrune_keeps_a_record_for_its_latest_place(t *testing.T) {
+func TestOnce_keeps_its_record_from_pruning_for_the_latest_place(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, at dbAddress, s *service) {
 		s.declare(t, "Handle", "orders", "mail", false)
 		var effects int

@@ -55,7 +55,20 @@ func TestMigrateRestoresTheProceduresOfOlderAndNewerDumps(t *testing.T) {
 		wantError(t, d.store.Check(t.Context()), store.ErrSchema, "holdfast_once_from is missing")
 		must(t, d.store.Migrate(t.Context()))
 		d.expectMigrated(t)
+		d.expect(t, "SELECT routine_definition LIKE '%once_from_v4%' FROM information_schema.routines "+
+			"WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_once_from'", "1") // not the first version
 	})
+}
+
+func TestMigrateSaysWhoMayReplaceAnAdministratorsProcedure(t *testing.T) {
+	m := testenv.NeedMySQL(t, "mysql")
+	d := newDatabase(t, m, "")
+	script, err := mysql.Script(d.layout, false)
+	must(t, err)
+	d.SQL(t, strings.SplitAfter(script, "VALUES (3);\n")[0])
+	wantError(t, d.store.Migrate(t.Context()), store.ErrRefused, "as the user who has created the procedures")
+	must(t, d.open(t, m.AdminURL).Migrate(t.Context()))
+	d.expectMigrated(t)
 }
 
 func TestOnceFromAnswersWithThePlaceOfTheRecord(t *testing.T) {
@@ -66,11 +79,51 @@ func TestOnceFromAnswersWithThePlaceOfTheRecord(t *testing.T) {
 		}
 		for _, call := range [][2]string{
 			{"holdfast_once_from('billing', 1, 'orders', 'paid')", "1\torders\tpaid"},
-			{"holdfast_once_from('billing', 1, 'mail', 'refunded')", "0\torders\tpaid"},
+			{"holdfast_once_from('billing', 1, NULL, 'paid')", "0\torders\tpaid"},
 			{"holdfast_once('billing', 1)", "0"},
 			{"holdfast_once_from('billing', 2, '', REPEAT('x', 1025))", "1\tNULL\tNULL"},
 		} {
 			d.expect(t, "BEGIN; CALL "+call[0]+"; COMMIT", call[1])
+		}
+	})
+}
+
+// The user has the grants that the manual of 0.0.9 names, and reads the answer as its recipe does.
+func TestOnceFromKeepsAnIDFromAnotherPlaceWithoutANewGrant(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		ctx := t.Context()
+		db := openDB(t, d.newUser(t, "s", "EXECUTE ON *", "SELECT, INSERT, UPDATE ON holdfast_inbox").DSN())
+		once := func(queue string) (answer string) {
+			tx := begin(t, db)
+			defer func() { must(t, tx.Commit()) }()
+			query := "SELECT IF(duplicates > 0, 'duplicate', 'new') FROM holdfast_inbox WHERE consumer = 'billing' AND id = '1'"
+			if _, err := tx.ExecContext(ctx, "CALL holdfast_once_from('billing', 1, ?, 'paid')", queue); err != nil {
+				if !strings.Contains(err.Error(), "(45001): "+store.ErrOtherPlace.Error()) {
+					t.Fatal(err)
+				}
+				query = "SELECT @holdfast_error"
+			}
+			must(t, tx.QueryRowContext(ctx, query).Scan(&answer))
+			return answer
+		}
+		expect := func(queue, want string) {
+			t.Helper()
+			if got := once(queue); !strings.Contains(got, want) {
+				t.Errorf("%s: %s, want %s", queue, got, want)
+			}
+		}
+		expect("orders", "new")
+		expect("mail", "`holdfast inbox different --consumer 'billing' --queue 'orders' --queue 'mail'`")
+		orders := store.InboxPlace{Queue: "orders"}
+		must(t, d.store.DeclareWork(ctx, store.Work{Consumer: "billing", One: orders, Other: store.InboxPlace{Queue: "mail"}}))
+		must(t, d.store.DeclareWork(ctx, store.Work{Consumer: "billing", One: orders, Other: store.InboxPlace{Queue: "renamed"}, Same: true}))
+		expect("mail", "new")
+		for _, queue := range []string{"mail", "orders", "renamed"} {
+			expect(queue, "duplicate")
+		}
+		record, err := d.store.Handled(ctx, "billing", "1")
+		if want := store.InboxPlaces("").With(store.InboxPlace{Queue: "mail", Type: "paid"}); err != nil || record.Later != want {
+			t.Errorf("Go reads %+v: %v", record, err)
 		}
 	})
 }

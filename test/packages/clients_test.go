@@ -34,6 +34,7 @@ type service struct {
 	*project
 	programs string
 	onMySQL  bool
+	asOwner  func(script string) // on MySQL
 	outbox   string
 	ask      func(query string) string
 }
@@ -59,6 +60,7 @@ func onEachDatabase(t *testing.T, l language, test func(*testing.T, *service)) {
 		db.SQL(t, `CREATE TABLE payments (id serial, order_id int); CREATE TABLE locks (id int PRIMARY KEY, n int);
 			INSERT INTO locks VALUES (1, 0), (2, 0), `+strings.Join(numbered("(1%02d, 0)", 99), ", "))
 		s.ask = func(query string) string { return db.SQL(t, query) }
+		s.asOwner = func(script string) { db.SQLAsOwner(t, script) }
 		s.onMySQL = true
 		s.outbox = "holdfast_outbox"
 		test(t, s)

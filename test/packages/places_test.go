@@ -48,7 +48,7 @@ func TestEachClientReportsAnOutageUntilTheTablesAreMigrated(t *testing.T) {
 					s.run("unmigrated", refused...)
 					script, err := mysql.Script(mysql.Layout{}, false)
 					must(t, err)
-					s.ask(strings.SplitAfter(script, "VALUES (3);\n")[0])
+					s.asOwner(strings.SplitAfter(script, "VALUES (3);\n")[0])
 				} else {
 					const dropTables = "ALTER TABLE payments SET SCHEMA public; DROP SCHEMA holdfast CASCADE"
 					s.useDatabase(dropTables)

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -134,40 +133,50 @@ func TestFunctionOnceWithAPlaceRefusesWhatWouldLoseMessages(t *testing.T) {
 	}
 }
 
-func TestFunctionOnceWarnsOfOneIDFromTwoPlaces(t *testing.T) {
-	p, _ := migrated(t)
+// The role has the grants that the manual of 0.0.9 names.
+func TestFunctionOnceKeepsOneIDFromTwoPlaces(t *testing.T) {
+	p, s := migrated(t)
 	ctx := testContext(t)
-	var warnings []string
-	config := p.pool.Config().ConnConfig
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warnings = append(warnings, n.Message) }
-	conn, err := pgx.ConnectConfig(ctx, config)
+	_, as := p.role(t, "SELECT, INSERT, UPDATE ON "+p.table("inbox"))
+	conn, err := pgx.Connect(ctx, as)
 	must(t, err)
 	defer conn.Close(ctx)
-	for _, call := range []struct {
-		arguments string
-		first     bool
-		warning   string
-	}{
-		{`1, 'orders', 'paid'`, true, ""},
-		{`'1', 'orders', 'paid'`, false, ""},
-		{`1`, false, ""},
-		{`1, '', repeat('x', 1025)`, false, ""},
-		{`1, 'mail', 'paid'`, false, `queue "mail", type "paid"; queue "orders", type "paid"`},
-		{`2, 'mail', 'paid'`, true, ""},
-		{`2, 'orders', 'paid'`, false, ""},
-		{`1, 'orders', 'refunded'`, false, `queue "orders", type "paid"; queue "orders", type "refunded"`},
-		{`3`, true, ""},
-		{`3, 'audit', 'paid'`, false, ""},
-	} {
-		warnings = nil
-		must(t, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-			first, err := p.once(ctx, tx, "'billing', "+call.arguments)
-			got := strings.Join(warnings, "")
-			if first != call.first || !strings.HasSuffix(got, call.warning) || (got == "") != (call.warning == "") {
-				t.Errorf("once(%s) = %v, with the warnings %q", call.arguments, first, warnings)
-			}
+	expect := func(arguments, want string) {
+		t.Helper()
+		var first bool
+		err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
+			first, err = p.once(ctx, tx, "'billing', "+arguments)
 			return err
-		}))
+		})
+		if got := fmt.Sprint(first, err); !strings.Contains(got, want) {
+			t.Errorf("once(%s) = %s, want %s", arguments, got, want)
+		}
+	}
+	const isNew, duplicate = "true <nil>", "false <nil>"
+	expect(`1, 'orders', 'paid'`, isNew)
+	expect(`'1', 'orders', 'paid'`, duplicate)
+	expect(`1`, duplicate)
+	expect(`1, '', repeat('x', 1025)`, duplicate)
+	expect(`3`, isNew)
+	expect(`3, 'audit', 'paid'`, duplicate)
+	expect(`2, 'mail', 'paid'`, isNew)
+	expect(`2, 'orders', 'paid'`, "SQLSTATE 45001")
+	expect(`1, 'mail', 'paid'`, "`holdfast inbox different --schema "+p.layout.Schema+" --prefix "+p.layout.Prefix+" --consumer 'billing' --queue 'orders' --queue 'mail'`")
+
+	orders := store.InboxPlace{Queue: "orders"}
+	must(t, s.DeclareWork(ctx, store.Work{Consumer: "billing", One: orders, Other: store.InboxPlace{Queue: "mail"}}))
+	must(t, s.DeclareWork(ctx, store.Work{Consumer: "billing", One: orders, Other: store.InboxPlace{Queue: "renamed"}, Same: true}))
+	if _, err := conn.Exec(ctx, "SELECT "+p.table("once")+"('billing', $1, 'mail', 'paid')", "1"); err == nil || !strings.Contains(err.Error(), "needs a transaction") {
+		t.Errorf("a later place without a transaction: %v", err)
+	}
+	for _, want := range []string{isNew, duplicate} {
+		expect(`1, 'mail', 'paid'`, want)
+		expect(`2, 'orders', 'paid'`, want)
+	}
+	expect(`2, 'renamed', 'paid'`, duplicate)
+	record, err := s.Handled(ctx, "billing", "1")
+	if want := store.InboxPlaces("").With(store.InboxPlace{Queue: "mail", Type: "paid"}); err != nil || record.Later != want {
+		t.Errorf("Go reads %+v: %v", record, err)
 	}
 }
 

@@ -23,7 +23,7 @@ func TestInboxOnMySQLKeepsQueueAndType(t *testing.T) {
 	eachWith(t, "mysql.zip", func(t *testing.T, from string) {
 		testenv.EachMySQL(t, func(t *testing.T, server testenv.MySQL) {
 			s := unpack(t, from, "mysql.zip").onMySQL(server)
-			server.SQL(t, read(t, s.dir, "tables.sql"))
+			server.SQLAsOwner(t, read(t, s.dir, "tables.sql"))
 			server.SQL(t, read(t, s.dir, "rows.sql"))
 			s.expectInboxRecord("ORDERS/billing")
 		})

@@ -20,7 +20,7 @@ func TestWorkOnMySQLIsFinished(t *testing.T) {
 	eachWith(t, "mysql.zip", func(t *testing.T, from string) {
 		testenv.EachMySQL(t, func(t *testing.T, server testenv.MySQL) {
 			s := unpack(t, from, "mysql.zip").onJetStream().onMySQL(server)
-			server.SQL(t, read(t, s.dir, "tables.sql"))
+			server.SQLAsOwner(t, read(t, s.dir, "tables.sql"))
 			server.SQL(t, read(t, s.dir, "rows.sql"))
 			s.compareRows(listMySQLTables, func() { s.run(testenv.ExitOK, "migrate") })
 			s.transact(func(ctx context.Context, tx transaction) error {

@@ -132,8 +132,8 @@ BEGIN
     INSERT INTO {{.Inbox}} AS i (consumer, id, first_queue, first_type) VALUES ($1, $2, this_queue, this_type)
     ON CONFLICT (consumer, id) DO UPDATE SET duplicates = i.duplicates + 1
     RETURNING i.duplicates, i.first_queue, i.first_type, i.later_places INTO noted;
-    IF noted.duplicates = 0 THEN
-        RETURN true;
+    IF (noted.first_queue <> this_queue OR noted.first_type <> this_type) IS NOT TRUE THEN
+        RETURN noted.duplicates = 0;
     END IF;
     answer := {{.Schema}}.{{.Prefix}}compare_places($1, noted.first_queue, noted.first_type, noted.later_places, this_queue, this_type);
     IF answer = 'same' THEN

@@ -35,9 +35,14 @@ public class Service {
 
   @PostMapping("/")
   @Transactional(rollbackFor = Exception.class)
-  void orderPlaced(@RequestBody Order order, @RequestHeader("Holdfast-Message-Id") String id) {
+  void orderPlaced(
+      @RequestBody Order order,
+      @RequestHeader("Holdfast-Message-Id") String id,
+      @RequestHeader(name = "Holdfast-Queue", defaultValue = "") String queue,
+      @RequestHeader(name = "Holdfast-Type", defaultValue = "") String type) {
     String messageId = new String(id.getBytes(ISO_8859_1), UTF_8);
-    if (sql.queryForObject("SELECT holdfast.once('billing', ?)", Boolean.class, messageId)) {
+    String once = "SELECT holdfast.once('billing', ?, ?, ?)";
+    if (sql.queryForObject(once, Boolean.class, messageId, queue, type)) {
       sql.update(
           "INSERT INTO payments (order_id, amount) VALUES (?, ?)", order.id(), order.amount());
       sql.queryForList(

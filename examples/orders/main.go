@@ -92,7 +92,7 @@ func main() {
 			Queue:   "loyalty",
 			Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "shop", Key: "order.placed"}}},
 			Handler: holdfast.Route(holdfast.ByType, map[string]holdfast.Handler{
-				"order.placed": inbox.Handle("loyalty", tables.InTx(pool), reward), // its own inbox name, or it would skip what "billing" has done
+				"order.placed": inbox.Handle("loyalty", tables.InTx(pool), reward), // each queue has its own inbox name
 			}),
 			Concurrency: 4,
 			HealthCheck: pool.Ping,

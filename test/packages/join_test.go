@@ -47,7 +47,14 @@ app.handler("shop/billing", { ...fromShop, body: "json" }, (order, message) => k
 		node: {`app\.handler\("shop/billing", \{ \.\.\.fromShop, type: (".*?") \}, `, `kinds[$1] = (`},
 	}}
 
-	// oneName and idsWithoutType are the mistakes that the pages warn of.
+	// shortHold lets a held message come back within a test.
+	shortHold = edit{
+		golang: {`Policy\{Timeout:`, `Policy{Hold: 2 * time.Second, Laps: 100, Timeout:`},
+		python: {`concurrency=4\b`, `concurrency=4, hold="2s", laps=100`},
+		node:   {`concurrency: 4\b`, `concurrency: 4, hold: "2s", laps: 100`},
+	}
+
+	// oneName and idsWithoutType make one id come from two places.
 	oneName = edit{
 		golang: {`Handle\("loyalty"`, `Handle("billing"`},
 		python: {`once\(session, "loyalty"`, `once(session, "billing"`},

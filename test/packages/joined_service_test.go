@@ -5,6 +5,7 @@ package packages
 import (
 	"fmt"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/test/natsserver"
 )
 
@@ -215,18 +217,9 @@ func (s *joinedService) finish(duplicates int) {
 	if strings.Contains(s.output(), "holdfast: parked") {
 		s.t.Error("the service has parked a message")
 	}
-	if warnings := s.warningsOfTwoPlaces(); len(warnings) > 0 {
-		s.t.Errorf("the inbox warns without a reason: %q", warnings)
+	if strings.Contains(s.output(), store.ErrOtherPlace.Error()) {
+		s.t.Error("the inbox has kept a message without a reason")
 	}
-}
-
-func (s *joinedService) warningsOfTwoPlaces() (warnings []string) {
-	for line := range strings.Lines(s.output()) {
-		if strings.Contains(line, "one id has come from two places") {
-			warnings = append(warnings, line)
-		}
-	}
-	return warnings
 }
 
 func inEachLanguage(t *testing.T, test func(*testing.T, *project)) {
@@ -348,32 +341,30 @@ func TestJoinedSamples_take_no_key_for_a_type(t *testing.T) {
 	})
 }
 
-// The refunds come first and reach only one inbox, so each record has a known place. Each order then arrives with another
-// type in billing, and from another queue in loyalty. In Go, it is the producer that leaves the type out of the id.
-func TestJoinedSamples_warn_of_one_name_and_one_id(t *testing.T) {
+// Both queues use one name, and a refund has the id of its order. In Go, it is the producer that leaves the type out of
+// the id. A person runs each command for different work that the log prints, and changes nothing else.
+func TestJoinedSamples_lose_nothing_to_one_name_and_one_id(t *testing.T) {
 	inEachLanguage(t, func(t *testing.T, p *project) {
-		s := startJoinedService(t, p, oneName, idsWithoutType)
+		s := startJoinedService(t, p, oneName, idsWithoutType, shortHold)
 		s.idOf = func(_ string, order int) string { return fmt.Sprint(order) }
-		s.refund(1, 10)
-		s.judge(0)
-		s.send(s.placed, 1, 10)
-		s.judge(20)
-		s.program.stop()
-
-		warnings := s.warningsOfTwoPlaces()
-		var ofQueues int
-		for _, warning := range warnings {
-			if strings.Contains(warning, s.loyalty) {
-				ofQueues++
-			}
-			for _, name := range []string{s.billing, s.refunded, s.placed, "the handler that you added last, whichever of the two"} {
-				if !strings.Contains(warning, name) {
-					t.Errorf("this warning does not name %s: %s", name, warning)
+		s.refund(1, 5)
+		s.place(1, 10)
+		s.refund(6, 10)
+		printed := regexp.MustCompile("`holdfast inbox (different .*?)`")
+		ran := map[string]bool{}
+		s.awaitWhileRunning("each effect has happened", func() bool {
+			for _, match := range printed.FindAllStringSubmatch(s.output(), -1) {
+				if !ran[match[1]] {
+					s.runPrinted(match[1])
 				}
+				ran[match[1]] = true
 			}
-		}
-		if len(warnings) != 2 || ofQueues != 1 {
-			t.Errorf("want one warning for the two queues, and one for the two types: %q", warnings)
+			missing, _ := s.differences()
+			return len(missing) == 0
+		})
+		s.program.stop()
+		if _, surplus := s.differences(); len(surplus) > 0 {
+			t.Errorf("%q are too many", surplus)
 		}
 	})
 }

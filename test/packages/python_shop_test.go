@@ -82,7 +82,7 @@ func TestPythonShopOutlastsItsBrokerAndItsDatabase(t *testing.T) {
 func TestPythonExamplesAreTestedWithoutABroker(t *testing.T) {
 	p := newPythonProject(t)
 	ask := p.useDatabase()
-	p.env = append(p.env, "HOLDFAST_BINARY=missing")
+	p.env = append(p.env, "HOLDFAST_BROKER=none://")
 	p.start("-m", "shop.database").wantExit(0)
 	p.start("-m", "unittest", "django_tests", "shop.test_shop").wantExit(0)
 	p.await("Ran 4 tests")

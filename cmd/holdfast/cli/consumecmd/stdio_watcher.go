@@ -49,6 +49,15 @@ func (w programWatcher) start() (end func()) {
 	if log, isTerminal := w.logger.Handler().(terminalLog); isTerminal {
 		cfg.ShowsFailure = log.decideWhoPrintsTraces
 	}
+	graceOver := make(chan struct{})
+	cfg.GraceOver = graceOver
+	go func() {
+		select {
+		case <-w.stopping:
+		case <-ctx.Done(): // the consumers have ended by themselves
+		}
+		time.AfterFunc(w.grace, func() { close(graceOver) })
+	}()
 	finishExchange := w.Start(cfg)
 	attachTimer := time.AfterFunc(maxAttachWait, func() { w.reportAway(errors.New("not all queues are attached yet")) })
 	var watching sync.WaitGroup
@@ -57,7 +66,9 @@ func (w programWatcher) start() (end func()) {
 		cancel()
 		attachTimer.Stop()
 		watching.Wait()
-		finishExchange()
+		if n := finishExchange(); n > 0 {
+			w.logger.Error("holdfast: the program may not have heard of its last parked messages; holdfast parked lists them", "messages", n)
+		}
 		w.End(context.Canceled)
 	}
 }

@@ -51,6 +51,7 @@ type Program struct {
 
 	mu      sync.Mutex
 	unsent  []byte                        // whole lines that wait to be written
+	parked  int                           // the lines about parked messages that are not written yet
 	pending map[string]pendingCall        // the messages that await a verdict, by id
 	cancels map[string]*invocation        // cancellations that await their confirmation, by the first message's id
 	checks  map[string]chan *programInput // health checks that await their answer, by id
@@ -78,14 +79,17 @@ type ProgramConfig struct {
 	Stop      func()               // called when the program asks for a stop
 	Health    func() ProgramHealth // called when the program asks for the consumers' health
 
+	// GraceOver is closed when the grace period of a stop is over. It may be nil.
+	GraceOver <-chan struct{}
+
 	// ShowsFailure is called when the program is about to log a handler's failure. It returns true if the sidecar's log
 	// prints the stack trace, and the program then prints nothing. It may be nil.
 	ShowsFailure func(programHasLog bool) bool
 }
 
 // Start begins to read and write lines in the background. Call finish at the end: it waits for the messages that are
-// being published, and writes the last lines.
-func (p *Program) Start(cfg ProgramConfig) (finish func()) {
+// being published, and writes the last lines. It returns how many parked messages the program may not have heard of.
+func (p *Program) Start(cfg ProgramConfig) (finish func() (unreported int)) {
 	p.cfg = cfg
 	p.startedAt = time.Now()
 	// The sender publishes the messages that the program sends apart from its verdicts.
@@ -97,13 +101,21 @@ func (p *Program) Start(cfg ProgramConfig) (finish func()) {
 		defer close(writerDone)
 		p.write(ctx)
 	}()
-	return func() {
+	return func() int {
 		p.sender.close()
 		cancel()
+		if p.unwrittenParked() > 0 { // the program may read slowly, and nothing else would tell it of these
+			select {
+			case <-writerDone:
+			case <-p.ended:
+			case <-cfg.GraceOver:
+			}
+		}
 		select {
 		case <-writerDone:
 		case <-time.After(exitWait): // the program no longer reads
 		}
+		return p.unwrittenParked()
 	}
 }
 
@@ -117,11 +129,17 @@ func (p *Program) write(ctx context.Context) {
 			isLastRound = true
 		}
 		p.mu.Lock()
-		lines := p.unsent
+		lines, parked := p.unsent, p.parked
 		p.unsent = nil
 		p.mu.Unlock()
-		if len(lines) > 0 {
-			_, _ = p.output.Write(lines) // if the program has ended, read reports that, after taking the last verdicts
+		if len(lines) == 0 {
+			continue
+		}
+		// If the program has ended, read reports that, after taking the last verdicts.
+		if _, err := p.output.Write(lines); err == nil {
+			p.mu.Lock()
+			p.parked -= parked
+			p.mu.Unlock()
 		}
 	}
 }

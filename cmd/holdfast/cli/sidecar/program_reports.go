@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"crypto/rand"
+	"encoding/json"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -36,9 +37,20 @@ func (p *Program) reportBroken(why string) { p.send(map[string]string{"broken": 
 
 // ReportParked tells the program that m was parked: the broker has confirmed its copy in the queue for failed messages.
 func (q *ProgramQueue) ReportParked(m *holdfast.Message, reason holdfast.Reason, err error) {
-	q.program.send(map[string]any{"parked": map[string]any{
+	line, _ := json.Marshal(map[string]any{"parked": map[string]any{ // as in send, that cannot fail
 		"queue": q.cfg.Name, "message": newWorkerRequest(rand.Text(), m), "reason": reason, "error": textWithoutCredentials(err),
 	}})
+	p := q.program
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.parked++
+	p.sendLocked(line)
+}
+
+func (p *Program) unwrittenParked() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.parked
 }
 
 func textWithoutCredentials(err error) string {

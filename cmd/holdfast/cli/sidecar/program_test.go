@@ -31,7 +31,8 @@ func startProgramFixture(t *testing.T, cfg ProgramConfig) programFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.Start(cfg))
+	finish := p.Start(cfg)
+	t.Cleanup(func() { finish() })
 	t.Cleanup(func() { _ = errors.Join(stdout.Close(), stdin.Close()) })
 	return programFixture{Program: p, t: t, lines: json.NewDecoder(stdin), stdout: stdout}
 }

@@ -30,16 +30,17 @@ func RetryAfter(err error, after time.Duration) error {
 	return &verdict{kind: decide.VerdictRetry, after: min(max(after, 0), decide.MaxWait), err: err}
 }
 
-// Busy says that a dependency refuses the call for now, as with HTTP 429. The message is postponed for at least after
-// (0 to 24 hours), and spends neither an attempt nor one of its holds (see [Hold]). The consumer goes on with other
-// messages, and spreads the later calls according to its recent rate of successes.
+// Busy says that a dependency refuses the call for now, as with HTTP 429. The message is postponed for at least after,
+// and spends neither an attempt nor one of its holds (see [Hold]). The consumer goes on with other messages, and spreads
+// the later calls according to its recent rate of successes. If after exceeds both 24 hours and the whole backoff
+// schedule, the message is parked instead.
 //
-// A message can be postponed for [Policy.Laps] × [Policy.Hold] in all. It is not postponed after that time, nor if it
-// is a request whose caller waits for a reply, nor if the backoff schedule is empty. Busy is then [RetryAfter] if after
-// is positive and attempts are left, and otherwise [Hold].
+// A message can be postponed for [Policy.Laps] × [Policy.Hold] in all, unless it is a request whose caller waits, or the
+// backoff schedule is empty. After that, Busy spends its holds and its attempts. So it never parks a message sooner
+// than a plain error would.
 func Busy(err error, after time.Duration) error {
 	if after > 0 {
-		return &busyError{verdict{kind: decide.VerdictRetry, after: min(after, decide.MaxWait), err: err}}
+		return &busyError{verdict{kind: decide.VerdictRetry, after: after, err: err}}
 	}
 	return &busyError{verdict{kind: decide.VerdictHold, err: err}}
 }

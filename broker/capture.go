@@ -207,8 +207,8 @@ type Capture struct {
 	// no wrong clock can make it longer.
 	Wait time.Duration
 
-	// NotBefore is when the handler's requested delay ends, on a copy that 0.0.1 has stored. A consumer
-	// honours it, and replaces it by Wait on the next copy. [Capture.WaitLeft] reads both.
+	// NotBefore is when the handler's requested delay ends, if more is left of it than the 24 hours that Wait can hold,
+	// or on a copy that 0.0.1 has stored. [Capture.WaitLeft] reads both.
 	NotBefore time.Time
 
 	// Type is the type of the last error, such as "*pgconn.PgError"; empty where
@@ -255,17 +255,21 @@ const (
 )
 
 // WaitLeft returns how much longer a delivered copy must wait before it runs: Wait, or the time until NotBefore if that
-// is longer. NotBefore counts for at most 24 hours, since the writer's clock may have been wrong.
+// is longer. Unless Wait is full, NotBefore counts for at most 24 hours, since the writer's clock may have been wrong.
 func (c *Capture) WaitLeft() time.Duration { return max(c.Wait, c.untilNotBefore()) }
 
 // untilNotBefore returns the time that is left until NotBefore. The writer's clock may have been ahead, so the result
-// is at most the delay that the handler asked for, and at most maxWait.
+// is at most the delay that the handler asked for.
 func (c *Capture) untilNotBefore() time.Duration {
 	if c.NotBefore.IsZero() {
 		return 0
 	}
 	requested := c.NotBefore.Sub(c.FailedAt)
-	left := max(min(time.Until(c.NotBefore), requested, maxWait), 0)
+	limit := maxWait
+	if c.Wait == maxWait {
+		limit = maxBackoff
+	}
+	left := max(min(time.Until(c.NotBefore), requested, limit), 0)
 	return (left + time.Millisecond - 1).Truncate(time.Millisecond) // round up, since HeaderWait has whole milliseconds
 }
 
@@ -350,7 +354,8 @@ const (
 	maxName  = 1 << 10 // of a host, a release, a type, a token, a trace
 	maxText  = 4 << 10 // of an error
 
-	maxWait = 24 * time.Hour // the longest delay that a handler can ask for
+	maxWait    = 24 * time.Hour // of the header with the rest of a delay
+	maxBackoff = 32 * maxWait   // the longest backoff schedule, and so the longest delay that a handler can get
 )
 
 // ReadCapture reads the failure headers of a message into a [Capture]. It returns nil and no

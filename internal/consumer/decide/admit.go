@@ -29,16 +29,12 @@ func Admit(p *Policy, f *Facts) Decision {
 		return stamp(f)
 	case needsNewCounter(p, f): // it is about to reach the broker's delivery limit
 		return restartCounter(p, f)
-	case f.RemainingDelay > 0 && canDelayAgain(p, f):
-		// The message is back from a delay queue, but its wait is not over. Another delay spends no attempt. The
-		// handler has not run since the last copy, so crashes in between were not this message's fault, and are
-		// dropped.
-		return delay(f, nextRound(p, f), f.RemainingDelay)
+	}
+	if d, waits := waitOn(p, f); waits {
+		return d
 	}
 	return Decision{Action: Run, Attempt: f.Attempt, Lap: f.Lap, Crashes: f.Crashes}
 }
-
-func canDelayAgain(p *Policy, f *Facts) bool { return f.CanDelay && !f.Oversize && len(p.Ladder) > 0 }
 
 // nextRound picks the next delay of the backoff for the rest of a wait. A retry is rounded up to a whole delay. A turn,
 // which is a time booked for a message that a busy service has refused, is not: such messages would come back together.

@@ -46,9 +46,8 @@ func (b *Brake) AdmitProbe(p *Policy, f *Facts, since, now time.Time) (d Decisio
 		b.oldProbeAt = now
 		b.oldIgnored = false
 	}
-	// FateDelay is for a message in the middle of a wait, which just goes on to its next delay queue and proves
-	// nothing.
-	return d, d.Fate != broker.FateDelay
+	// A message in the middle of a wait just goes on to its next delay or hold, and proves nothing.
+	return d, d.Fate != broker.FateDelay && d.Fate != broker.FateHold
 }
 
 // hasJustReturned reports whether the braked consumer has rejoined its Kafka group, and has not yet probed with a

@@ -31,7 +31,7 @@ type Decision struct {
 	Fate   broker.Fate
 	Reason broker.Reason // why the message is parked, or held after its last attempt
 	Wait   time.Duration // before the next call, or in the delay queue or the hold queue
-	Rest   time.Duration // of FateDelay: what is left to wait after Wait, in further delay queues
+	Rest   time.Duration // what is left to wait after Wait, in further delays or holds
 
 	Attempt int
 	Lap     int // the number of holds
@@ -39,11 +39,13 @@ type Decision struct {
 
 	Stamped   bool // of FateRelease: a copy keeps the counts
 	Kept      bool // of FateDelay: the delivery stays open, and waits in the consumer
-	IsTurn    bool // the service is at fault, so the wait spends nothing; as FateHold, it lasts Wait, not Policy.Hold
+	IsTurn    bool // the service is at fault, so the wait spends nothing
+	Timed     bool // of FateHold: it lasts Wait, not Policy.Hold
 	Exhausted bool // of FateHold: the last attempt has failed, and the handler did not ask for the hold
 	Poison    bool // of FatePark: the handler or the driver blames the message itself
 
-	OtherPlace bool // see [Result].OtherPlace
+	OtherPlace  bool // see [Result].OtherPlace
+	WaitTooLong bool // of FatePark: a busy service has asked for a wait beyond MaxWait and the whole backoff
 }
 
 // HeldForService reports whether d holds a message that has failed its last attempt, instead of parking it, because the

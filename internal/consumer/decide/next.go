@@ -37,7 +37,7 @@ const (
 func Next(p *Policy, f *Facts, r *Result, service *condition.Machine, now time.Time) Decision {
 	c := call{policy: p, facts: f, result: r, service: service, now: now}
 	c.record()
-	d := c.choose()
+	d := c.withAskedWait(c.choose())
 	if c.mustRunAlone(d) {
 		return c.act(RunAlone, 0)
 	}
@@ -182,13 +182,22 @@ func (c *call) mayWaitInPlace() bool {
 
 // later chooses between a turn, a hold and a retry.
 func (c *call) later() Decision {
+	if c.waitIsTooLong() {
+		return parkForLongWait(c.facts)
+	}
 	if d, granted := c.turn(); granted {
 		return d
 	}
-	if c.holds() {
-		return c.hold()
+	if !c.holds() {
+		return c.retry()
 	}
-	return c.retry()
+	d := c.hold()
+	// A busy service deserves as much patience as a failing one. So where no hold is left, the backoff is still to come.
+	hasAttemptsLeft := c.facts.Attempt <= len(c.policy.Ladder)
+	if d.Fate == broker.FatePark && c.result.Cause == Busy && hasAttemptsLeft {
+		return c.retry()
+	}
+	return d
 }
 
 // holds reports whether the handler's result asks for a hold. A busy service also causes one on the last attempt, so
@@ -204,7 +213,7 @@ func (c *call) hold() Decision {
 	f := *c.facts // a copy, since its Lap may change
 	// A strict order may run a held message before its hold is over. If the result is again a hold, the message
 	// continues that lap: this cancels the d.Lap++ below.
-	if f.EarlyRun && c.holds() {
+	if f.EarlyRun && c.holds() && !c.result.AsksForWait() {
 		f.Lap--
 	}
 	switch {
@@ -255,7 +264,9 @@ func (c *call) mustRunAlone(d Decision) bool {
 	case r.Batch == NotInBatch, f.Alone: // it has just run alone
 		return false
 	case d.Fate == broker.FatePark:
-		return true
+		return !d.WaitTooLong
+	case r.AsksForWait(): // that call would come too soon, so it runs alone after its last hold instead: see RunsAlone
+		return false
 	case r.Cause == HeldForOne: // a hold that one message can cause for all, as by a failed statement in a transaction
 		return true
 	case r.Batch == SingledOut, r.IsOutage(): // the cause is known: this message, or a dependency
@@ -264,6 +275,10 @@ func (c *call) mustRunAlone(d Decision) bool {
 	failedBefore := !f.isNew() || f.EarlyRun
 	return failedBefore && (d.Fate == broker.FateDelay || d.Fate == broker.FateHold)
 }
+
+// RunsAlone reports whether a delivery gets a batch of its own from its first call on. It does after its last hold,
+// when a failure may park it.
+func RunsAlone(p *Policy, f *Facts) bool { return f.Lap >= p.Laps }
 
 // tries returns how many calls the current attempt may have.
 func tries(p *Policy, r *Result) int {

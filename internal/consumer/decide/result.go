@@ -102,7 +102,7 @@ const (
 // otherPlaceText is the text of store.ErrOtherPlace. A consumer does not import that package.
 const otherPlaceText = "the inbox has this id from another queue or type, so the message is kept"
 
-// MaxWait is the longest wait that a verdict can ask for.
+// MaxWait is the longest wait that a retry can ask for, and that one copy of a message can record.
 const MaxWait = 24 * time.Hour
 
 // verdictCauses has the cause for each kind of verdict, before refine narrows it.
@@ -178,7 +178,7 @@ func readVerdict(err error) (r Result, found bool) {
 	}
 	// Busy has no kind of its own, but a marker method. A copy of this module that does not know it uses the kind.
 	if _, busy := verdict.(interface{ HoldfastBusy() }); busy {
-		cause = Busy
+		return Result{Cause: Busy, After: max(after, 0)}, true
 	}
 	return Result{Cause: cause, After: min(max(after, 0), MaxWait)}, true
 }

@@ -5,7 +5,6 @@ package decide
 // books.
 
 import (
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
@@ -32,8 +31,7 @@ func (c *call) turn() (d Decision, granted bool) {
 	d = delay(f, condition.NextDelay(p.Ladder, wait), wait)
 	d.Kept = f.InGroup && wait <= f.KeepableFor
 	if f.BrokerCounts && !d.Kept {
-		d = settleAs(broker.FateHold, f)
-		d.Wait = wait
+		d = timedHold(d, wait)
 	}
 	d.IsTurn = true
 	return d, true

@@ -221,6 +221,9 @@ func (c *Consumer) waitForGoroutines() error {
 	if n := c.slots.ActiveCalls(); n > 0 {
 		return fmt.Errorf("%d handlers are still running after the grace period; their messages went back to the broker", n)
 	}
+	if n, _ := c.parkedHooks.state(); n > 0 {
+		return fmt.Errorf("%d calls of OnParked are still running after the grace period; their messages are parked", n)
+	}
 	return nil
 }
 

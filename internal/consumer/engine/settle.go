@@ -54,9 +54,7 @@ func (j *job) settle() {
 		settlement.NeedsCopy = needsCopy
 	case broker.FateHold, broker.FatePark:
 		settlement.Capture = newCapture(j, now)
-		// A turn is a wait that costs the message nothing, because the service is at fault, as when it is busy. As a
-		// hold, it lasts for its own time, instead of Policy.Hold. A park is never a turn.
-		if j.decision.IsTurn {
+		if j.decision.Timed { // it lasts for its own time, instead of Policy.Hold
 			settlement.Delay = j.decision.Wait
 		}
 	case broker.FateRelease:
@@ -139,6 +137,7 @@ func (j *job) settleWithoutHandler() {
 	case broker.ReasonMalformed:
 		j.err = j.driverFacts.Unreadable
 	}
+	j.awaitRoomToPark()
 	j.settle()
 }
 
@@ -248,9 +247,9 @@ func (j *job) emitFate() {
 		return // neither an observer nor a tracer would see it
 	}
 	ev := j.newEvent(fateEvents[j.decision.Fate], j.decision.Wait, j.err)
-	// A long wait is split to fit the delay queues, and Wait is only its first part. Report all of it for a turn (see
-	// settle), and where the driver waits for all of it at once, since its broker can delay a copy for any time.
-	if j.decision.IsTurn || j.facts.Schedules {
+	// A long wait is split, and Wait is only its first part. Report all of it when the handler has failed, and where the
+	// driver waits for all of it at once, since its broker can delay a copy for any time.
+	if j.err != nil || j.facts.Schedules {
 		ev.Wait = j.decision.WholeWait()
 	}
 	if j.decision.IsTurn {
@@ -269,12 +268,6 @@ func (j *job) emitFate() {
 	}
 	j.session.consumer.emit(ev)
 	j.endSpan(ev)
-}
-
-func (j *job) reportParked() {
-	if c := j.session.consumer; j.decision.Fate == broker.FatePark && c.service.OnParked != nil {
-		c.service.OnParked(j.delivery.Message(), j.decision.Reason, j.err)
-	}
 }
 
 // maxWatchedName limits the name that a replay gives to a copy, in bytes. The name comes from a header, which any
@@ -407,13 +400,17 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	if j.facts.Secret {
 		sensitive.Mark(&c, j.fingerprint()) // hides the errors, which may quote the body
 	}
-	c.Wait = d.Rest                                       // what is left of a long wait after this copy's delay
+	rest := d.Rest                                        // what is left of a long wait after this copy's delay
 	if d.Fate == broker.FateRelease && j.facts.Try == 0 { // no handler has run, so the rest of its delay still applies
-		c.Wait = j.facts.RemainingDelay
+		rest = j.facts.RemainingDelay
 	}
+	c.Wait = min(rest, decide.MaxWait)
 	c.NotBefore = time.Time{} // only a duration is sure to shrink with each round
+	if rest > c.Wait {        // released versions refuse headers with a longer Wait
+		c.NotBefore = now.Add(d.Wait + rest)
+	}
 	c.Brake = ""
-	if d.IsTurn { // it is postponed, because the service is busy or otherwise at fault
+	if d.IsTurn || d.Timed { // it is postponed, because the service is busy or otherwise at fault
 		c.RefusedSince = j.facts.TurnsBegan(now)
 	}
 	if d.Fate == broker.FatePark {

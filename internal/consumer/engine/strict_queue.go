@@ -337,8 +337,9 @@ func (j *job) retryInPlace() bool {
 	j.decision = j.decision.InOneWait() // a broker may need several delays for one long wait, but a timer does not
 	j.settleStart = time.Now()
 	retry := &retryState{capture: newCapture(j, j.settleStart), due: j.settleStart.Add(j.decision.Wait)}
-	// A hold after the last attempt (Policy.HoldExhausted) is a long retry, and says nothing about a dependency.
-	retry.held = fate == broker.FateHold && !j.decision.Exhausted
+	// A hold after the last attempt (Policy.HoldExhausted) is a long retry, and says nothing about a dependency. And a
+	// wait that the service has asked for must not end early.
+	retry.held = fate == broker.FateHold && !j.decision.Exhausted && !j.result.AsksForWait()
 	retry.outage = retry.held && j.result.IsOutage()
 	j.reportReplayOutcome() // if an operator has replayed the message, and waits to hear how it went
 	j.session.consumer.counts.addReceived()

@@ -19,20 +19,24 @@ import (
 
 type handlerSlot = slots.Slot[job]
 
-// enforceTimeouts ends the contexts of handlers that run for too long, until ctx ends. If a handler still does not
-// return, it is left behind: its message fails, and a new slot replaces its own.
+// enforceTimeouts watches the handlers that run for too long, until ctx ends. If one does not return after its context
+// has ended, it is left behind: its message fails, and a new slot replaces its own.
 func (c *Consumer) enforceTimeouts(ctx context.Context) {
+	defer func() {
+		for _, s := range c.slots.List() {
+			s.StopTimer()
+		}
+	}()
 	for {
-		// Check twenty times within a timeout, so that it fires at most 5% late. Check at least once a second, because a
-		// much shorter limit may be learned meanwhile, and at most every 10 ms, to bound the cost.
+		// Check twenty times within a timeout. Check at least once a second, because a much shorter limit may be learned
+		// meanwhile, and at most every 10 ms, to bound the cost.
 		interval := min(max(c.handlerTimeout()/20, 10*time.Millisecond), time.Second)
 		if !wait.Sleep(ctx, interval) {
 			return
 		}
 		now := time.Now()
 		for _, s := range c.slots.List() {
-			// CheckTimeout ends an overdue call's context itself. It returns the job only to leave its handler behind.
-			if j := s.CheckTimeout(now, c.cfg.Policy.Timeout, c.timeouts.attemptLimit()); j != nil {
+			if j := s.CheckTimeout(now, c.timeouts.attemptLimit()); j != nil {
 				c.slots.Replace(s)
 				j.facts.Took = now.Sub(s.Began())
 				c.emit(j.newEvent(EventSlowHandler, 0, errHandlerAbandoned))

@@ -48,8 +48,8 @@ func TestALoweredTimeoutSaysWhy(t *testing.T) {
 	for learned, lowered := range map[time.Duration]bool{0: false, time.Second: true, time.Hour: false} {
 		var slot handlerSlot
 		ctx := slot.Context(t.Context())
-		slot.Begin(&job{}, slots.Call{})
-		slot.CheckTimeout(time.Now().Add(time.Minute), time.Minute, learned)
+		slot.Begin(&job{}, slots.Call{Timeout: time.Minute})
+		slot.CheckTimeout(time.Now().Add(time.Minute), learned)
 		if cause := context.Cause(ctx); cause == nil || errors.Is(cause, handlercall.ErrTimeoutLowered) != lowered {
 			t.Errorf("with a limit of %v: %v", learned, cause)
 		}
@@ -90,7 +90,9 @@ func TestABatchEndsInTimeForItsHealthyMessages(t *testing.T) {
 
 // adaptAfter has the broker take a message back from a handler that has run for so long.
 func adaptAfter(c *Consumer, ran time.Duration) {
-	c.slots.List()[0].Begin(&job{}, slots.Call{})
+	slot := c.slots.List()[0]
+	*slot = handlerSlot{} // its timer belongs to one bubble
+	slot.Begin(&job{}, slots.Call{Timeout: c.cfg.Policy.Timeout})
 	time.Sleep(ran)
 	c.adaptTimeouts()
 }

@@ -7,7 +7,6 @@ package slots
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -28,6 +27,10 @@ type Slot[Job any] struct {
 	call        Call
 	avgDuration time.Duration // moving average of a call's duration
 
+	// timer ends a call at its deadline. It is not reset for each call: when it fires, it is set for the call that runs then.
+	timer    *time.Timer
+	timerDue time.Time // zero while it is not set
+
 	// ctx is the context of the call. Only a timeout or the end of its parent cancels it, not the handler's return. So
 	// it is reused from message to message, which saves about as much time as the rest of a slot's work takes.
 	ctx    context.Context
@@ -44,6 +47,9 @@ type Call struct {
 	Key         string        // the ordering key, or else the id
 	Try         int           // the number of this call within its attempt, from 1
 	SlotWait    time.Duration // how long its message waited for a slot, because handlers of an earlier session still ran
+
+	Timeout      time.Duration // the user's
+	AttemptLimit time.Duration // for all tries of an attempt together, from the broker's own timeout; 0 is none
 }
 
 // State is the state of a handler call.
@@ -63,7 +69,7 @@ func (s *Slot[Job]) Context(handlerCtx context.Context) context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx == nil || s.ctx.Err() != nil {
-		s.ctx, s.cancel = context.WithCancelCause(handlercall.WithMemo(handlerCtx, &s.memo))
+		s.ctx, s.cancel = WithExpiry(handlercall.WithMemo(handlerCtx, &s.memo))
 	}
 	return s.ctx
 }
@@ -72,13 +78,13 @@ func (s *Slot[Job]) Context(handlerCtx context.Context) context.Context {
 // tracer's span, and ends with the slot's next context.
 func (s *Slot[Job]) RetryContext(ctx, handlerCtx context.Context) context.Context {
 	next := s.Context(handlerCtx) // a new one, which the next timeout cancels
-	ctx, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	ctx, end := WithExpiry(context.WithoutCancel(ctx))
 	context.AfterFunc(next, func() { end(context.Cause(next)) })
 	return ctx
 }
 
-// Begin records that the handler is about to be called for j.
-func (s *Slot[Job]) Begin(j *Job, call Call) {
+// Begin records that the handler is about to be called for j, and returns when its time is over.
+func (s *Slot[Job]) Begin(j *Job, call Call) (deadline time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -92,6 +98,57 @@ func (s *Slot[Job]) Begin(j *Job, call Call) {
 	s.job = j
 	s.call = call
 	s.memo.Begin(call.Message)
+	deadline = now.Add(s.timeout().limit)
+	if s.timerDue.IsZero() || deadline.Before(s.timerDue) {
+		s.setTimer(deadline)
+	}
+	return deadline
+}
+
+// timeout returns the time that the call may take, as the error for exceeding it. The lock is held.
+func (s *Slot[Job]) timeout() timeoutError {
+	if left := s.call.AttemptLimit - s.spent; s.call.AttemptLimit > 0 && left < s.call.Timeout {
+		return timeoutError{limit: max(left, 0), lowered: true}
+	}
+	return timeoutError{limit: s.call.Timeout}
+}
+
+// setTimer needs the lock.
+func (s *Slot[Job]) setTimer(due time.Time) {
+	s.timerDue = due
+	if s.timer == nil {
+		s.timer = time.AfterFunc(time.Until(due), s.onTimer)
+	} else {
+		s.timer.Reset(time.Until(due))
+	}
+}
+
+func (s *Slot[Job]) onTimer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.timerDue = time.Time{}
+	s.expireIfDue(time.Now())
+	if s.state == Running {
+		s.setTimer(s.began.Add(s.timeout().limit))
+	}
+}
+
+// expireIfDue ends the context of a call whose time is over. The lock is held.
+func (s *Slot[Job]) expireIfDue(now time.Time) {
+	if timeout := s.timeout(); s.state == Running && now.Sub(s.began) >= timeout.limit {
+		s.state = TimedOut
+		s.cancel(timeout)
+	}
+}
+
+// StopTimer releases the timer of a slot that is no longer needed.
+func (s *Slot[Job]) StopTimer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timer != nil {
+		s.timer.Stop()
+		s.timerDue = time.Time{}
+	}
 }
 
 // Began returns the start of the last call.
@@ -105,8 +162,9 @@ func (s *Slot[Job]) Began() time.Time {
 func (s *Slot[Job]) End() (state State, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state = s.state
 	took = time.Since(s.began)
+	s.expireIfDue(s.began.Add(took)) // a client that has copied the deadline may notice it before the timer does
+	state = s.state
 	if state == Abandoned { // the pool no longer uses this slot
 		return state, took
 	}
@@ -127,31 +185,19 @@ func (s *Slot[Job]) Abandon() *Job {
 	return s.job
 }
 
-// CheckTimeout cancels a call that takes longer than limit, which is the user's timeout. attemptLimit is for all tries
-// of an attempt together, and comes from the broker's own timeout; 0 is none.
+// CheckTimeout applies the newest attemptLimit to the running call, which may end it before its deadline.
 //
-// If the handler has still not returned AbandonAfter later, CheckTimeout abandons the call and returns its job, which
-// the caller must then settle. Otherwise it returns nil.
-func (s *Slot[Job]) CheckTimeout(now time.Time, limit, attemptLimit time.Duration) *Job {
+// If the handler has still not returned AbandonAfter after its time, CheckTimeout abandons the call and returns its job,
+// which the caller must then settle. Otherwise it returns nil.
+func (s *Slot[Job]) CheckTimeout(now time.Time, attemptLimit time.Duration) *Job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	lowered := attemptLimit > 0 && attemptLimit-s.spent < limit // the attempt has less time left than a call may take
-	if lowered {
-		limit = max(attemptLimit-s.spent, 0)
-	}
-	took := now.Sub(s.began)
-	switch {
-	case s.state == Running && took >= limit:
-		s.state = TimedOut
-		cause := fmt.Errorf("holdfast: the handler took longer than Policy.Timeout (%v)", limit)
-		if lowered {
-			cause = fmt.Errorf("%w, %w", cause, handlercall.ErrTimeoutLowered)
-		}
-		s.cancel(cause)
-	case s.state == TimedOut && took >= limit+AbandonAfter:
+	s.call.AttemptLimit = attemptLimit
+	if s.state == TimedOut && now.Sub(s.began) >= s.timeout().limit+AbandonAfter {
 		s.state = Abandoned
 		return s.job
 	}
+	s.expireIfDue(now)
 	return nil
 }
 

@@ -129,7 +129,7 @@ func retryAfter(s string, now time.Time) (wait time.Duration, present bool) {
 	if s == "" {
 		return 0, false
 	}
-	if n, err := strconv.ParseInt(s, 10, 32); err == nil {
+	if n, err := strconv.ParseInt(s, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) { // then n is the nearest number
 		return time.Duration(max(n, 0)) * time.Second, true
 	}
 	at, err := http.ParseTime(s)

@@ -57,7 +57,7 @@ func (s *programSender) begin(line *programInput) {
 		defer release()
 		// The next message need not wait for the confirm: the producer calls release once it cannot be overtaken.
 		ctx := handlercall.WithOnSending(context.Background(), release)
-		timeout := cmp.Or(clampedDuration(line.Timeout), defaultSendTimeout)
+		timeout := cmp.Or(min(clampedDuration(line.Timeout), maxWait), defaultSendTimeout)
 		err := s.sendAfter(ctx, previous, out, timeout)
 		s.report(line.Send, out, err)
 		if previous != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -136,12 +137,12 @@ func (resp *workerResponse) calledBusyService() bool {
 	return resp.HTTP != nil && resp.Verdict == string(retry) && verdictForStatus(resp.HTTP.Status) == busy
 }
 
-// maxWait is the longest delay or timeout that a line can ask for. Without a limit, a huge number would overflow a
-// Duration.
+// maxWait is the longest timeout that a line can ask for.
 const maxWait = 24 * time.Hour
 
+// clampedDuration keeps a huge number from overflowing a Duration.
 func clampedDuration(seconds float64) time.Duration {
-	return time.Duration(min(max(seconds, 0), maxWait.Seconds()) * float64(time.Second))
+	return time.Duration(min(max(seconds, 0), math.MaxInt32) * float64(time.Second))
 }
 
 // failure returns an error that names the verdict v, and quotes the worker's error or stack trace.

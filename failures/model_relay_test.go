@@ -189,6 +189,14 @@ func (o *singleRowOutbox) Check(context.Context) error                          
 func (o *singleRowOutbox) Status(context.Context) (store.Status, error)             { return store.Status{}, nil }
 func (o *singleRowOutbox) Yield(context.Context, string, []store.Lease, bool) error { return nil }
 
+func (o *singleRowOutbox) Standing(context.Context) (store.Standing, error) {
+	return store.Standing{}, nil
+}
+
+func (o *singleRowOutbox) Assign(_ context.Context, _ string, to store.Broker) (store.Broker, error) {
+	return to, nil
+}
+
 func (o *singleRowOutbox) Beat(_ context.Context, self store.Relay) (store.Standing, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -312,6 +312,13 @@ func (p *destinationPublisher) evictIfContended() {
 	}
 }
 
+// isReachable reports whether the last try to open an outlet has succeeded.
+func (p *destinationPublisher) isReachable() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state == DestinationOpen || p.state == DestinationIdle
+}
+
 // currentOutlet returns the outlet, or says why there is none.
 func (p *destinationPublisher) currentOutlet() (broker.Outlet, error) {
 	p.mu.Lock()

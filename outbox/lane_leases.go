@@ -29,12 +29,18 @@ type laneLeases struct {
 
 	publishUntil    time.Duration // when publishing must stop unless another heartbeat succeeds, on the relay's clock
 	serverStarted   time.Time     // when the database server was started; the dispatcher zeroes it after an outage
-	liveRelays      int           // relays, this one included
+	liveRelays      int           // relays on this one's broker, itself included
 	allLanesCovered bool          // each lane belongs to this relay or to another working one
+
+	leftUntil [store.Lanes]time.Duration // until when a lane that was handed over is left to a rival
 }
 
+// handOverTime is how long a rival, a relay on another broker, has to take a lane that was given up for it.
+const handOverTime = 3 * time.Second
+
 func newLaneLeases(r *Relay) *laneLeases {
-	self := store.Relay{ID: newRelayID(r.cfg.Broker), Name: r.cfg.Name, Lease: r.cfg.Lease}
+	b := brokerOf(r.cfg.Broker)
+	self := store.Relay{ID: b.NewRelayID(), Name: r.cfg.Name, Broker: b, Lease: r.cfg.Lease}
 	return &laneLeases{relay: r, self: self, peers: newPeerTracker(self), lanes: map[int]*lane{}}
 }
 
@@ -106,17 +112,25 @@ func (ll *laneLeases) emitLaneCount(kind RelayEventKind, n int) {
 }
 
 // rebalance brings this relay to its fair share of the lanes. It reports whether it may have new ones to poll. Lanes
-// beyond the share are marked as excess, and yielded once they are idle.
-func (ll *laneLeases) rebalance(ctx context.Context, standing store.Standing) bool {
+// beyond the share, and those that a rival needs, are marked as excess, and yielded once they are idle.
+func (ll *laneLeases) rebalance(ctx context.Context, standing store.Standing, o *ownership) bool {
 	ll.liveRelays = ll.peers.countAlive(ll.relay.now())
 	share := (store.Lanes + ll.liveRelays - 1) / ll.liveRelays // rounded up, so that no lane is left over
-	keep := len(ll.lanes)                                      // counts the lanes that are not marked as excess
-	for _, l := range ll.lanes {
-		l.excess = false // choose anew, as the share may have changed
+	if o.standsBy() {
+		share = 0
+	}
+	keep := len(ll.lanes) // counts the lanes that are not marked as excess
+	forRivals := o.lanesForRivals()
+	for n, l := range ll.lanes {
+		l.excess = forRivals.has(n) // choose anew, as the share may have changed
+		if l.excess {
+			keep--
+			ll.leftUntil[n] = ll.relay.now() + handOverTime
+		}
 	}
 	markExcess := func(match func(*lane) bool) {
 		for _, l := range ll.lanes {
-			if keep > share && match(l) {
+			if keep > share && !l.excess && match(l) {
 				l.excess = true
 				keep--
 			}
@@ -139,6 +153,14 @@ func (ll *laneLeases) yieldExcess(ctx context.Context) {
 	const deregister = false
 	idle := ll.matching(func(l *lane) bool { return l.excess && l.activeBatches == 0 })
 	ll.yield(ctx, idle, deregister)
+}
+
+// held returns the lanes that this relay holds.
+func (ll *laneLeases) held() (lanes laneSet) {
+	for n := range ll.lanes {
+		lanes.add(n)
+	}
+	return lanes
 }
 
 // matching returns the leases of the lanes that match the predicate.
@@ -177,7 +199,10 @@ func (ll *laneLeases) take(ctx context.Context, standing store.Standing, n int) 
 	// Choose at random, so that relays that start together ask for different lanes.
 	for _, i := range rand.Perm(len(standing.Leases)) {
 		l := standing.Leases[i]
-		if n <= 0 || ll.lanes[l.Lane] != nil {
+		if ll.peers.isRival(l.Relay) { // it has had its turn when it yields the lane
+			ll.leftUntil[l.Lane] = 0
+		}
+		if n <= 0 || ll.lanes[l.Lane] != nil || now < ll.leftUntil[l.Lane] {
 			continue
 		}
 		if l.Relay == "" || ll.peers.isDead(l.Relay, now) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,7 @@ type memStore struct {
 	rows   []*memRow
 	open   [store.Lanes][]*memRow // those that are neither published nor failed, and those that hold others
 	relays map[string]store.Relay
+	owners map[string]store.Broker
 	leases [store.Lanes]store.Lease
 	server time.Time         // when it was started
 	down   error             // of every call
@@ -40,7 +42,7 @@ type memStore struct {
 type memRow struct{ store.Row }
 
 func newMemStore() *memStore {
-	s := &memStore{relays: map[string]store.Relay{}}
+	s := &memStore{relays: map[string]store.Relay{}, owners: map[string]store.Broker{}}
 	for i := range s.leases {
 		s.leases[i].Lane = i
 	}
@@ -109,12 +111,43 @@ func (s *memStore) Beat(ctx context.Context, self store.Relay) (store.Standing, 
 	}
 	defer s.mu.Unlock()
 	self.Beat = s.relays[self.ID].Beat + 1
+	self.SeenAt = time.Now()
 	s.relays[self.ID] = self
 	return s.standing(), nil
 }
 
+func (s *memStore) Standing(ctx context.Context) (store.Standing, error) {
+	if err := s.begin(ctx); err != nil {
+		return store.Standing{}, err
+	}
+	defer s.mu.Unlock()
+	return s.standing(), nil
+}
+
+func (s *memStore) Assign(ctx context.Context, destination string, to store.Broker) (store.Broker, error) {
+	if err := s.begin(ctx); err != nil {
+		return store.Broker{}, err
+	}
+	defer s.mu.Unlock()
+	if _, owned := s.owners[destination]; !owned {
+		s.owners[destination] = to
+	}
+	return s.owners[destination], nil
+}
+
+func (s *memStore) Move(ctx context.Context, destination string, to store.Broker) error {
+	if err := s.begin(ctx); err != nil {
+		return err
+	}
+	defer s.mu.Unlock()
+	s.owners[destination] = to
+	return nil
+}
+
+func (*memStore) CommandFlags() []string { return nil }
+
 func (s *memStore) standing() store.Standing {
-	st := store.Standing{Leases: slices.Clone(s.leases[:]), Started: s.server}
+	st := store.Standing{Leases: slices.Clone(s.leases[:]), Owners: maps.Clone(s.owners), Started: s.server}
 	for _, r := range s.relays {
 		st.Relays = append(st.Relays, r)
 	}

@@ -18,7 +18,6 @@ type peer struct {
 	store.Relay
 	since            time.Duration // when the current heartbeat was first seen
 	heartbeatChanged bool          // an earlier heartbeat was seen, too
-	warnedOf         bool          // this relay has warned that the peer publishes to a different broker
 }
 
 // maxHeartbeatGap is how long a relay may go without a heartbeat and still count as working. It normally sends one
@@ -75,11 +74,27 @@ func (t *peerTracker) isActive(id string, now time.Duration) bool {
 	return p != nil && p.heartbeatChanged && now-p.since < maxHeartbeatGap
 }
 
-// countAlive counts the live relays, this one included.
+// isRival reports whether a relay is known to publish to another broker than this one.
+func (t *peerTracker) isRival(id string) bool {
+	p := t.peers[id]
+	return p != nil && !p.MayUse(t.self.Broker)
+}
+
+// rivals returns the live relays that publish to another broker.
+func (t *peerTracker) rivals(now time.Duration) (rivals []store.Relay) {
+	for id, p := range t.peers {
+		if t.isRival(id) && !t.isDead(id, now) {
+			rivals = append(rivals, p.Relay)
+		}
+	}
+	return rivals
+}
+
+// countAlive counts the live relays that publish to this one's broker, itself included.
 func (t *peerTracker) countAlive(now time.Duration) int {
 	n := 1
 	for id := range t.peers {
-		if id != t.self.ID && !t.isDead(id, now) {
+		if id != t.self.ID && !t.isDead(id, now) && !t.isRival(id) {
 			n++
 		}
 	}

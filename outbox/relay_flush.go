@@ -31,7 +31,7 @@ func (r *Relay) Flush(ctx context.Context) error {
 		switch {
 		case snapshot.stopped:
 			return errors.New("relay: it has stopped, so rows may still wait")
-		case snapshot.flushedPoll > earlierPolls:
+		case snapshot.flushedPoll > earlierPolls, snapshot.standsBy:
 			return nil
 		case !wait.Sleep(ctx, flushInterval):
 			return fmt.Errorf("relay: rows may still wait: %w", ctx.Err())

@@ -190,6 +190,9 @@ type Relay struct {
 	ID   string
 	Name string
 
+	// Broker is where it publishes. It is zero for a relay of release 0.0.9 or older.
+	Broker Broker
+
 	// Beat is the heartbeat counter, which changes with each [Outbox.Beat] of the relay.
 	Beat int64
 
@@ -219,10 +222,13 @@ type Lease struct {
 	Token int64
 }
 
-// Standing is a snapshot of all relays and of the leases of all lanes.
+// Standing is a snapshot of all relays, the leases of all lanes, and the owners of the destinations.
 type Standing struct {
 	Relays []Relay
 	Leases []Lease
+
+	// Owners has the broker to which each destination belongs. Relays on another take none of its rows.
+	Owners map[string]Broker
 
 	// Started is when the server that answered was started, and zero for a store
 	// without a server. It changes with a restart or a failover, and a failover may lose the last commits.
@@ -314,6 +320,19 @@ type Outbox interface {
 	// whose Beat has not changed for the length of a lease. So two relays never publish
 	// the same lane, even if a clock jumps.
 	Beat(ctx context.Context, self Relay) (Standing, error)
+
+	// Standing returns what Beat does, and writes nothing.
+	Standing(ctx context.Context) (Standing, error)
+
+	// Assign gives a destination to a broker, unless it has an owner already. It returns the owner.
+	Assign(ctx context.Context, destination string, to Broker) (Broker, error)
+
+	// Move gives a destination to a broker, whether or not it has an owner. Relays follow with their next heartbeat.
+	Move(ctx context.Context, destination string, to Broker) error
+
+	// CommandFlags returns the flags and their values, unquoted, with which the command holdfast finds these tables. A
+	// URL that may have a password is not among them.
+	CommandFlags() []string
 
 	// Take makes relay the holder of the leases in seen, which come from [Outbox.Beat]. It skips those that have
 	// changed since or are locked, and returns the others with their new tokens. If two relays try to take the same

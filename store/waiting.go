@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Waiting counts the pending rows of a destination that a relay reports as [Closed], or that refuses some of them.
+// Waiting counts the pending rows of a destination that a relay reports as [Closed], that refuses some of them, or
+// that no running relay may publish ([WaitingElsewhere], [WaitingDisputed]).
 type Waiting struct {
 	// Closed has the destination, and in State the reason that a relay has reported. If only some rows are refused,
 	// State is their [Class] instead, and relays go on with the other rows.
@@ -54,6 +55,11 @@ func (s Status) Waiting(now time.Time) []Waiting {
 			waiting[c.Destination] = w
 		}
 	}
+	for destination, w := range pending {
+		if w.State = s.ownerProblem(destination); w.State != "" {
+			waiting[destination] = w
+		}
+	}
 	return slices.SortedFunc(maps.Values(waiting), func(a, b Waiting) int { return cmp.Compare(a.Destination, b.Destination) })
 }
 
@@ -61,19 +67,22 @@ func (s Status) Waiting(now time.Time) []Waiting {
 // open.
 const stateTripped = "tripped"
 
-// closedDestinations returns the destinations that live relays report as closed, the latest report first. The caller
-// overwrites as it goes, so it keeps the earliest report of each destination.
-func (s Status) closedDestinations() (all []Closed) {
+// Running returns the relays, without those whose last heartbeat lags far behind the newest one.
+func (s Standing) Running() []Relay {
 	var newest time.Time
 	for _, r := range s.Relays {
 		if r.SeenAt.After(newest) {
 			newest = r.SeenAt
 		}
 	}
-	for _, r := range s.Relays {
-		if newest.Sub(r.SeenAt) <= maxReportAge {
-			all = append(all, r.Closed...)
-		}
+	return slices.DeleteFunc(slices.Clone(s.Relays), func(r Relay) bool { return newest.Sub(r.SeenAt) > maxReportAge })
+}
+
+// closedDestinations returns the destinations that live relays report as closed, the latest report first. The caller
+// overwrites as it goes, so it keeps the earliest report of each destination.
+func (s Status) closedDestinations() (all []Closed) {
+	for _, r := range s.Running() {
+		all = append(all, r.Closed...)
 	}
 	slices.SortStableFunc(all, func(a, b Closed) int { return b.Since.Compare(a.Since) })
 	return all

@@ -21,7 +21,7 @@ import (
 var expectedSchema string
 
 // tables are those that Check compares with expectedSchema, without their prefix.
-var tables = []string{"outbox", "relays", "leases", "inbox", "inbox_work", "marks", "set_aside"}
+var tables = []string{"outbox", "relays", "leases", "owners", "inbox", "inbox_work", "marks", "set_aside"}
 
 // Check implements [store.Outbox]. It checks the grants of a relay, and the tables that the user may read. It returns
 // [store.ErrFull] for a read-only server, and [store.ErrConfig] for one whose settings stop a relay.
@@ -150,6 +150,8 @@ var relayGrants = []struct{ grant, probe string }{
 	{"SELECT, UPDATE ON {relays}", `UPDATE {relays} SET beat = beat WHERE FALSE`},
 	{"INSERT ON {relays}", `INSERT INTO {relays} (id, name, beat, lease, closed, seen_at) SELECT '', '', 0, 0, '', NOW() FROM DUAL WHERE FALSE`},
 	{"DELETE ON {relays}", `DELETE FROM {relays} WHERE FALSE`},
+	{"SELECT, UPDATE ON {owners}", `UPDATE {owners} SET destination = destination WHERE FALSE`},
+	{"INSERT ON {owners}", `INSERT INTO {owners} (destination, broker_kind, virtual_host) SELECT '', '', '' FROM DUAL WHERE FALSE`},
 }
 
 func checkGrants(ctx context.Context, c conn) error {

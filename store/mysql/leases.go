@@ -16,7 +16,7 @@ import (
 // beatSQL records a heartbeat. beat counts them, lease is how long the relay keeps its lanes without one, in
 // microseconds, and closed lists the destinations to which it cannot publish now.
 const beatSQL = `
-INSERT INTO {relays} (id, name, beat, lease, closed, seen_at) VALUES (?, ?, 1, ?, ?, UTC_TIMESTAMP(6))
+INSERT INTO {relays} (id, broker_kind, virtual_host, name, beat, lease, closed, seen_at) VALUES (?, ?, ?, ?, 1, ?, ?, UTC_TIMESTAMP(6))
 ON DUPLICATE KEY UPDATE beat = beat + 1, name = ?, lease = ?, closed = ?, seen_at = UTC_TIMESTAMP(6)`
 
 // leasesByLane joins the leases to a JSON array of lanes. Unlike "lane IN (...)", it cannot scan the table, and so
@@ -29,7 +29,7 @@ func (s *Store) Beat(ctx context.Context, self store.Relay) (standing store.Stan
 	values := []any{store.Text(self.Name), self.Lease.Microseconds(), store.ClosedText(self.Closed)}
 	err = s.run(ctx, "beating", func(ctx context.Context, c conn) (err error) {
 		// The values go in twice: for the INSERT, and for the UPDATE.
-		if err := c.exec(ctx, beatSQL, slices.Concat([]any{self.ID}, values, values)...); err != nil {
+		if err := c.exec(ctx, beatSQL, slices.Concat([]any{self.ID, self.Broker.Kind, self.Broker.VirtualHost}, values, values)...); err != nil {
 			return err
 		}
 		standing, err = readStanding(ctx, c)
@@ -41,7 +41,16 @@ func (s *Store) Beat(ctx context.Context, self store.Relay) (standing store.Stan
 	return standing, err
 }
 
-// readStanding returns all leases and relays, and the server's start time, by which a relay notices a restart or a
+// Standing implements [store.Outbox].
+func (s *Store) Standing(ctx context.Context) (standing store.Standing, err error) {
+	err = s.run(ctx, "reading the relays", func(ctx context.Context, c conn) (err error) {
+		standing, err = readStanding(ctx, c)
+		return err
+	})
+	return standing, err
+}
+
+// readStanding returns all owners, leases and relays, and the server's start time, by which a relay notices a restart or a
 // failover. Each connection gets that time in the variable @holdfast_started when it is made. The relays are read last,
 // so that the result has every relay that holds one of the leases.
 func readStanding(ctx context.Context, c conn) (standing store.Standing, err error) {
@@ -50,11 +59,16 @@ func readStanding(ctx context.Context, c conn) (standing store.Standing, err err
 		return standing, err
 	}
 	standing.Started = time.UnixMicro(started).UTC()
+	owners, err := queryAll(ctx, c, storesql.ScanOwner, ownersSQL)
+	if err != nil {
+		return standing, err
+	}
+	standing.Owners = storesql.ByDestination(owners)
 	standing.Leases, err = queryAll(ctx, c, storesql.ScanLease, `SELECT lane, relay, token FROM {leases} ORDER BY lane`)
 	if err != nil {
 		return standing, err
 	}
-	standing.Relays, err = queryAll(ctx, c, storesql.ScanRelay, `SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`)
+	standing.Relays, err = queryAll(ctx, c, storesql.ScanRelay, `SELECT id, name, beat, lease, closed, seen_at, broker_kind, virtual_host FROM {relays} ORDER BY id`)
 	return standing, err
 }
 

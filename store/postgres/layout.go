@@ -127,7 +127,7 @@ func (n tableNames) table(name string) string { return n.schema + "." + n.prefix
 func (n tableNames) values() map[string]string {
 	return map[string]string{
 		"Schema": n.schema, "Prefix": n.prefix,
-		"Outbox": n.table("outbox"), "Relays": n.table("relays"), "Leases": n.table("leases"),
+		"Outbox": n.table("outbox"), "Relays": n.table("relays"), "Leases": n.table("leases"), "Owners": n.table("owners"),
 		"Inbox": n.table("inbox"), "Work": n.table("inbox_work"), "Marks": n.table("marks"), "Aside": n.table("set_aside"),
 	}
 }

@@ -17,32 +17,49 @@ import (
 const (
 	grantRelays = "SELECT, INSERT, UPDATE, DELETE ON {Relays}"
 	grantLeases = "SELECT, UPDATE ON {Leases}"
+	grantOwners = "SELECT, INSERT ON {Owners}"
+
+	grantStanding = "SELECT ON {Relays}; GRANT SELECT ON {Leases}; GRANT SELECT ON {Owners}"
 )
 
 const (
 	beatSQL = `
-INSERT INTO {Relays} AS r (id, name, beat, lease, closed, seen_at) VALUES ($1, $2, 1, $3, $4, clock_timestamp())
+INSERT INTO {Relays} AS r (id, name, beat, lease, closed, seen_at, broker_kind, virtual_host) VALUES ($1, $2, 1, $3, $4, clock_timestamp(), $5, $6)
 ON CONFLICT (id) DO UPDATE SET name = $2, beat = r.beat + 1, lease = $3, closed = $4, seen_at = clock_timestamp()`
 
-	relaysSQL = `SELECT id, name, beat, lease, closed, seen_at FROM {Relays} ORDER BY id`
+	relaysSQL = `SELECT id, name, beat, lease, closed, seen_at, broker_kind, virtual_host FROM {Relays} ORDER BY id`
 	leasesSQL = `SELECT lane, relay, token FROM {Leases} ORDER BY lane`
 )
 
 // Beat implements [store.Outbox]. It records a heartbeat, and returns all relays and leases.
 func (s *Store) Beat(ctx context.Context, self store.Relay) (store.Standing, error) {
 	var standing store.Standing
-	err := s.runBatch(ctx, "beating", grantRelays+"; GRANT "+grantLeases, func(b *pgx.Batch) {
-		b.Queue(s.sql(beatSQL), self.ID, store.Text(self.Name), self.Lease.Microseconds(), store.ClosedText(self.Closed))
+	err := s.runBatch(ctx, "beating", grantRelays+"; GRANT "+grantLeases+"; GRANT "+grantOwners, func(b *pgx.Batch) {
+		b.Queue(s.sql(beatSQL), self.ID, store.Text(self.Name), self.Lease.Microseconds(), store.ClosedText(self.Closed),
+			self.Broker.Kind, self.Broker.VirtualHost)
 		s.queueStanding(b, &standing)
 	})
 	return standing, err
 }
 
-// queueStanding adds the queries that fill standing: the server's start time, all relays and all leases.
+// Standing implements [store.Outbox].
+func (s *Store) Standing(ctx context.Context) (store.Standing, error) {
+	var standing store.Standing
+	err := s.runBatch(ctx, "reading the relays", grantStanding, func(b *pgx.Batch) { s.queueStanding(b, &standing) })
+	return standing, err
+}
+
+// queueStanding adds the queries that fill standing: the server's start time, and all relays, leases and owners.
 func (s *Store) queueStanding(b *pgx.Batch, standing *store.Standing) {
 	b.Queue(`SELECT pg_postmaster_start_time()`).QueryRow(func(row pgx.Row) error { return row.Scan(&standing.Started) })
 	b.Queue(s.sql(relaysSQL)).Query(collectInto(&standing.Relays, storesql.ScanRelay))
 	b.Queue(s.sql(leasesSQL)).Query(collectInto(&standing.Leases, storesql.ScanLease))
+	b.Queue(s.sql(ownersSQL)).Query(func(rows pgx.Rows) error {
+		var owners []storesql.Owner
+		err := collectInto(&owners, storesql.ScanOwner)(rows)
+		standing.Owners = storesql.ByDestination(owners)
+		return err
+	})
 }
 
 // takeSQL gives relay $1 those leases that are still as it has seen them. It waits for no lock: a frozen relay may hold

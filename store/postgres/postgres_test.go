@@ -98,7 +98,7 @@ func TestScriptsNameTheirLayout(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, table := range []string{"outbox", "relays", "leases", "inbox", "inbox_work", "marks", "set_aside", "holdfast_migrations"} {
+		for _, table := range []string{"outbox", "relays", "leases", "owners", "inbox", "inbox_work", "marks", "set_aside", "holdfast_migrations"} {
 			if !strings.Contains(script, "billing.hf_"+table) {
 				t.Errorf("down %v: there is no billing.hf_%s in\n%s", down, table, script)
 			}

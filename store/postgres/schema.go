@@ -128,7 +128,7 @@ SELECT 'row security of ' || name, 'hides rows from this role', true FROM ours W
 // leaves out harmless additions by others, such as a non-unique index or a column with a default.
 func (s *Store) describe(ctx context.Context) ([]schema.Object, error) {
 	var tables []string
-	for _, name := range []string{"outbox", "relays", "leases", "inbox", "inbox_work", "marks", "set_aside"} {
+	for _, name := range []string{"outbox", "relays", "leases", "owners", "inbox", "inbox_work", "marks", "set_aside"} {
 		tables = append(tables, s.prefix+name)
 	}
 	rows, err := s.pool.Query(ctx, describeSQL, s.schema, s.prefix, tables)
@@ -158,7 +158,8 @@ SELECT coalesce(array_agg(format('GRANT %s ON %s TO %I', privilege, tab, current
 	pg_is_in_recovery(), current_setting('transaction_read_only') = 'on', has_table_privilege('pg_settings', 'SELECT'),
 	current_setting('client_encoding'), current_setting('server_encoding')
 FROM (VALUES ('{Outbox}', 'SELECT'), ('{Outbox}', 'UPDATE'), ('{Leases}', 'SELECT'), ('{Leases}', 'UPDATE'),
-	('{Relays}', 'SELECT'), ('{Relays}', 'INSERT'), ('{Relays}', 'UPDATE'), ('{Relays}', 'DELETE')) AS needed (tab, privilege)
+	('{Relays}', 'SELECT'), ('{Relays}', 'INSERT'), ('{Relays}', 'UPDATE'), ('{Relays}', 'DELETE'),
+	('{Owners}', 'SELECT'), ('{Owners}', 'INSERT')) AS needed (tab, privilege)
 WHERE NOT has_table_privilege(tab, privilege)`
 
 // readOnlyForAllSQL reports whether read-only mode comes from the server or the database, and not from this role or

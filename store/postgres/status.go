@@ -57,7 +57,7 @@ ORDER BY 5 DESC`
 // transactions, so the list of blocking ones may be incomplete.
 func (s *Store) Status(ctx context.Context) (store.Status, error) {
 	var status store.Status
-	err := s.runBatch(ctx, "counting", "SELECT ON {Outbox}; GRANT SELECT ON {Relays}; GRANT SELECT ON {Leases}", func(b *pgx.Batch) {
+	err := s.runBatch(ctx, "counting", "SELECT ON {Outbox}; GRANT "+grantStanding, func(b *pgx.Batch) {
 		b.Queue(`SELECT set_config('jit', 'off', true)`) // a large backlog would have the server compile the count each time
 		b.Queue(s.sql(groupsSQL)).Query(collectInto(&status.Groups, storesql.ScanGroup))
 		b.Queue(s.sql(oldestPublishedSQL)).QueryRow(func(row pgx.Row) (err error) {

@@ -58,7 +58,7 @@ type tableNames struct {
 }
 
 // tables lists all tables, without their prefix.
-var tables = []string{"outbox", "relays", "leases", "inbox", "inbox_work", "marks", "set_aside"}
+var tables = []string{"outbox", "relays", "leases", "owners", "inbox", "inbox_work", "marks", "set_aside"}
 
 func (l Layout) names() (tableNames, error) {
 	prefix := cmp.Or(l.Prefix, DefaultPrefix)

@@ -14,10 +14,12 @@ import (
 // Beat implements [store.Outbox]. It records a heartbeat, and returns all relays and leases.
 func (s *Store) Beat(ctx context.Context, self store.Relay) (standing store.Standing, err error) {
 	const statement = `
-INSERT INTO {relays} (id, name, beat, lease, closed, seen_at) VALUES (?, ?, 1, ?, ?, {now})
+INSERT INTO {relays} (id, name, beat, lease, closed, seen_at, broker_kind, virtual_host) VALUES (?, ?, 1, ?, ?, {now}, ?, ?)
 ON CONFLICT (id) DO UPDATE SET beat = beat + 1, name = excluded.name, lease = excluded.lease, closed = excluded.closed, seen_at = excluded.seen_at`
 	err = s.write(ctx, "beating", func(tx Execer) (err error) {
-		if _, err = execCount(ctx, tx, "beating", s.sql(statement), self.ID, self.Name, self.Lease.Microseconds(), store.ClosedText(self.Closed)); err != nil {
+		_, err = execCount(ctx, tx, "beating", s.sql(statement), self.ID, self.Name, self.Lease.Microseconds(), store.ClosedText(self.Closed),
+			self.Broker.Kind, self.Broker.VirtualHost)
+		if err != nil {
 			return err
 		}
 		standing, err = s.readStanding(ctx, tx)
@@ -26,11 +28,26 @@ ON CONFLICT (id) DO UPDATE SET beat = beat + 1, name = excluded.name, lease = ex
 	return standing, err
 }
 
+// Standing implements [store.Outbox].
+func (s *Store) Standing(ctx context.Context) (standing store.Standing, err error) {
+	err = s.read(ctx, "reading the relays", func(tx Execer) (err error) {
+		standing, err = s.readStanding(ctx, tx)
+		return err
+	})
+	return standing, err
+}
+
 func (s *Store) readStanding(ctx context.Context, tx Execer) (standing store.Standing, err error) {
-	standing.Relays, err = queryAll(ctx, tx, "reading the relays", storesql.ScanRelay, s.sql(`SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`))
+	standing.Relays, err = queryAll(ctx, tx, "reading the relays", storesql.ScanRelay,
+		s.sql(`SELECT id, name, beat, lease, closed, seen_at, broker_kind, virtual_host FROM {relays} ORDER BY id`))
 	if err != nil {
 		return standing, err
 	}
+	owners, err := queryAll(ctx, tx, "reading the destinations' brokers", storesql.ScanOwner, s.sql(ownersSQL))
+	if err != nil {
+		return standing, err
+	}
+	standing.Owners = storesql.ByDestination(owners)
 	standing.Leases, err = queryAll(ctx, tx, "reading the leases", storesql.ScanLease, s.sql(`SELECT lane, relay, token FROM {leases} ORDER BY lane`))
 	return standing, err
 }

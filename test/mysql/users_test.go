@@ -44,7 +44,7 @@ func TestTheGrantsOfTheManualAreEnough(t *testing.T) {
 		wantError(t, d.open(t, service.URL).Check(ctx), store.ErrRefused, "holdfast_migrations")
 
 		relay := d.open(t, d.newUser(t, "r", "SELECT, UPDATE, DELETE ON holdfast_outbox", "SELECT, UPDATE ON holdfast_leases",
-			"SELECT, INSERT, UPDATE, DELETE ON holdfast_relays", "SELECT ON holdfast_migrations").URL)
+			"SELECT, INSERT, UPDATE, DELETE ON holdfast_relays", "SELECT, INSERT, UPDATE ON holdfast_owners", "SELECT ON holdfast_migrations").URL)
 		must(t, relay.Migrate(ctx))
 		must(t, relay.Check(ctx))
 		publish(t, relay, takeAll(t, relay))

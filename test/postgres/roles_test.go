@@ -89,9 +89,11 @@ func TestARoleWithoutGrantsIsToldWhatToGrant(t *testing.T) {
 func TestARelaysGrantsAreEnough(t *testing.T) {
 	p, _ := migrated(t)
 	_, as := p.role(t, "SELECT ON "+p.table("holdfast_migrations"), "SELECT, UPDATE ON "+p.table("outbox"),
-		"SELECT, UPDATE ON "+p.table("leases"), "SELECT, INSERT, UPDATE, DELETE ON "+p.table("relays"))
+		"SELECT, UPDATE ON "+p.table("leases"), "SELECT, INSERT, UPDATE, DELETE ON "+p.table("relays"), "SELECT, INSERT ON "+p.table("owners"))
 	s := p.openAt(t, as)
 	must(t, s.Check(testContext(t)))
+	_, err := s.Assign(testContext(t), "orders", store.Broker{Kind: "Kafka"})
+	must(t, err)
 	e := newEntry(3)
 	p.add(t, e)
 	claim := takeLanes(t, s, 3)[0]
@@ -109,6 +111,21 @@ func TestARelaysGrantsAreEnough(t *testing.T) {
 	must(t, s.Yield(testContext(t), claim.Leases[0].Relay, claim.Leases, true))
 	_, err = s.Prune(testContext(t), time.Hour, 1, nil)
 	wantError(t, err, store.ErrRefused, "DELETE ON "+p.table("outbox"))
+}
+
+func TestARelaysRoleKeepsWorkingWhenTheOwnersAreAdded(t *testing.T) {
+	p, owner := migrated(t)
+	p.exec(t, "DROP TABLE "+p.table("owners"))
+	p.exec(t, "ALTER TABLE "+p.table("relays")+" DROP COLUMN broker_kind, DROP COLUMN virtual_host")
+	_, relay := p.role(t, "SELECT ON "+p.table("holdfast_migrations"), "SELECT, UPDATE ON "+p.table("outbox"),
+		"SELECT, UPDATE ON "+p.table("leases"), "SELECT, INSERT, UPDATE, DELETE ON "+p.table("relays"))
+	_, reader := p.role(t, "SELECT ON ALL TABLES IN SCHEMA "+p.layout.Schema)
+	p.exec(t, "DELETE FROM "+p.table("holdfast_migrations")+" WHERE version_id = 10")
+	must(t, owner.Migrate(testContext(t)))
+	must(t, p.openAt(t, relay).Check(testContext(t)))
+	_, err := p.openAt(t, reader).Status(testContext(t))
+	must(t, err)
+	wantError(t, p.openAt(t, reader).Move(testContext(t), "orders", store.Broker{Kind: "Kafka"}), store.ErrRefused, "UPDATE ON "+p.table("owners"))
 }
 
 func TestReadOnlyAccessIsReported(t *testing.T) {

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
@@ -12,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// Relays of different releases compare hashes of these names. A new spelling would make them warn of each other.
+// An outbox stores these names. After a new spelling, its destinations would belong to another broker.
 func TestEachKindOfBrokerKeepsItsName(t *testing.T) {
 	for want, driver := range map[string]optional.KindNamer{
 		"Amazon SQS":           new(awssqs.Broker),
@@ -24,6 +25,9 @@ func TestEachKindOfBrokerKeepsItsName(t *testing.T) {
 	} {
 		if kind, virtualHost := driver.BrokerKind(); kind != want || virtualHost != "" {
 			t.Errorf("%s is called %q, with the virtual host %q", want, kind, virtualHost)
+		}
+		if !slices.Contains(optional.Kinds, want) {
+			t.Errorf("holdfast outbox move does not know %s", want)
 		}
 	}
 }

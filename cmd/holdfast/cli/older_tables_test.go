@@ -32,7 +32,7 @@ func TestOlderTablesAreRefusedBeforeAMessageIsTaken(t *testing.T) {
 		o.sidecarWithStore("{relay: false}"), o.sidecarWithStore("{}"), "relay --until-idle 500ms",
 	}
 	for _, line := range lines {
-		if r := o.run(strings.Fields(line)...); r.code == cmdutil.ExitOK || !strings.Contains(r.errOut, "needs 8: run holdfast migrate") {
+		if r := o.run(strings.Fields(line)...); r.code == cmdutil.ExitOK || !strings.Contains(r.errOut, "needs 9: run holdfast migrate") {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}

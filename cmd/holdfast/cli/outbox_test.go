@@ -75,6 +75,21 @@ func addRows(t *testing.T, db *sql.DB, destination, key string, n int) {
 	})
 }
 
+func TestOutboxMove(t *testing.T) {
+	f, _ := newFakeWithDatabase(t)
+	for line, want := range map[string]string{
+		"outbox move --kind Kafka":                           "which destination?",
+		"outbox move --destination a --kind Kafak":           "--kind must be RabbitMQ, Kafka",
+		"outbox move --destination a --kind RabbitMQ":        "which virtual host?",
+		"outbox move --destination a --kind Kafka --vhost /": "only for RabbitMQ",
+	} {
+		f.want(f.run(strings.Fields(line)...), cmdutil.ExitUsage, want)
+	}
+	f.want(f.run("outbox", "move", "--destination", "a", "--destination", "", "--kind", "kafka"), cmdutil.ExitOK, "moved a to Kafka")
+	f.want(f.run("outbox", "status"), cmdutil.ExitOK, "a belongs to Kafka", "the default exchange belongs to Kafka")
+	f.want(f.run("outbox", "status", "--output", "json"), cmdutil.ExitOK, `{"type":"destination","destination":"a","broker":{"kind":"Kafka"}}`)
+}
+
 func TestStoreUsage(t *testing.T) {
 	f, _ := newFakeWithDatabase(t)
 	for line, want := range map[string]string{

@@ -128,7 +128,7 @@ var withoutShownRows = map[string][]string{
 		"chaos", "chaos consumer", "chaos broker", "doctor", "login", "logout", "erase", "migrate", "relay", "health", "rules", "provision", "publish", "takeover", "version",
 		"queue show", "queue pause", "queue resume", "queue limit", "queue pass-brake", "queue mute", "queue accept",
 		"store", "store reread", "store give-back", "store rescue", "store migrate", "store declare-restore", "store dismiss-restore",
-		"outbox", "outbox status", "outbox rearm", "outbox release", "outbox republish", "outbox prune", "inbox", "inbox prune", "inbox same", "inbox different",
+		"outbox", "outbox status", "outbox rearm", "outbox release", "outbox republish", "outbox move", "outbox prune", "inbox", "inbox prune", "inbox same", "inbox different",
 		"setaside", "setaside reasons", "setaside drop", "topology", "topology export", "topology check", "topology diff", "topology graph",
 	},
 }

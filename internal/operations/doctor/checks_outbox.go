@@ -183,13 +183,15 @@ func findUnusableDestinations(f *Facts) (found []Finding) {
 }
 
 // destinationRemedies has the fix for each state of a [store.Waiting]. The first four are a relay's words for why it
-// cannot publish to the destination at all. "tripped" means that it has stopped after repeated refusals. The others are
-// the classes of failure that may affect only some rows.
+// cannot publish to the destination at all. "tripped" means that it has stopped after repeated refusals. With the next two,
+// no relay may take its rows. The others are the classes of failure that may affect only some rows.
 var destinationRemedies = map[string]string{
 	"missing":                     classRemedies[store.ClassMissing],
 	"forbidden":                   classRemedies[store.ClassPermission],
 	"tripped":                     "it takes no messages: bind a queue to it, or make room in the queues that are bound",
 	"blocked":                     "the broker accepts no messages: free memory or disk",
+	store.WaitingElsewhere:        "it belongs to a broker that no relay uses: start a relay there, or move the destination",
+	store.WaitingDisputed:         "the relays use different brokers: stop the wrong one",
 	string(store.ClassUnrouted):   classRemedies[store.ClassUnrouted],
 	string(store.ClassRefused):    classRemedies[store.ClassRefused],
 	string(store.ClassPermission): classRemedies[store.ClassPermission],

@@ -28,6 +28,31 @@ var leaseCases = []testCase{
 	{name: "a_paused_relay_that_wakes_late_changes_nothing", run: staleLeaseIsFenced},
 	{name: "a_lease_given_up_claims_and_records_nothing", run: yieldedLeaseIsFenced},
 	{name: "a_new_lease_records_nothing_that_the_old_one_claimed", run: retakenLeaseIsFenced},
+	{name: "a_destination_keeps_its_first_broker_until_it_is_moved", run: owners},
+}
+
+func owners(fx *fixture) {
+	first, second := store.Broker{Kind: "RabbitMQ", VirtualHost: "it's {shop}"}, store.Broker{Kind: "Kafka"}
+	for _, to := range []store.Broker{first, second} {
+		owner, err := fx.open().Assign(fx.ctx(), "", to)
+		fx.must(err)
+		equal(fx, "owner", owner, first)
+	}
+	fx.must(fx.store.Move(fx.ctx(), "orders", first))
+	fx.must(fx.store.Move(fx.ctx(), "Orders", first))
+	fx.must(fx.store.Move(fx.ctx(), "orders", second))
+	read, err := fx.store.Standing(fx.ctx())
+	fx.must(err)
+	equal(fx, "relays after a read", len(read.Relays), 0)
+	id := newID()
+	beaten, err := fx.store.Beat(fx.ctx(), store.Relay{ID: id, Broker: first})
+	fx.must(err)
+	equal(fx, "the relay's broker", mustFindRelay(fx, beaten, id).Broker, first)
+	for _, standing := range []store.Standing{read, beaten} {
+		equal(fx, "owners", len(standing.Owners), 3)
+		equal(fx, "owner of the default exchange", standing.Owners[""], first)
+		equal(fx, "owner after a move", standing.Owners["orders"], second)
+	}
 }
 
 func leasesAtFirst(fx *fixture) {

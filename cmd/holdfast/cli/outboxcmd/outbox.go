@@ -21,7 +21,7 @@ func NewOutbox(r *cmdutil.Runtime) *cobra.Command {
 	}
 	db.Add(cmd)
 	cmd.AddCommand(newOutboxStatus(r, &db), newOutboxList(r, &db), newOutboxShow(r, &db), newOutboxRearm(r, &db),
-		newOutboxRelease(r, &db), newOutboxRepublish(r, &db), newOutboxPrune(r, &db))
+		newOutboxRelease(r, &db), newOutboxRepublish(r, &db), newOutboxMove(r, &db), newOutboxPrune(r, &db))
 	return cmd
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,7 +36,7 @@ func newOutboxStatus(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command 
 				if r.JSON() {
 					return emitStatusJSON(r, status)
 				}
-				return printStatus(r, status)
+				return printStatus(r, s, status)
 			})
 		},
 	}
@@ -71,6 +73,7 @@ type relayLine struct {
 	LeaseSeconds float64        `json:"lease_seconds"`
 	SeenAt       time.Time      `json:"seen_at"`
 	Closed       []store.Closed `json:"closed,omitempty"` // the destinations to which it cannot publish now
+	Broker       store.Broker   `json:"broker,omitzero"`  // older relays do not say
 }
 
 // blockerLine is, in --output json, an open transaction that delays the publication of rows.
@@ -94,7 +97,10 @@ func emitStatusJSON(r *cmdutil.Runtime, status store.Status) error {
 	}
 	lanes := lanesByRelay(status.Standing)
 	for _, relay := range status.Relays {
-		errs = append(errs, r.EmitJSON(relayLine{"relay", relay.ID, relay.Name, lanes[relay.ID], relay.Lease.Seconds(), relay.SeenAt.UTC(), relay.Closed}))
+		errs = append(errs, r.EmitJSON(relayLine{"relay", relay.ID, relay.Name, lanes[relay.ID], relay.Lease.Seconds(), relay.SeenAt.UTC(), relay.Closed, relay.Broker}))
+	}
+	for _, name := range slices.Sorted(maps.Keys(status.Owners)) {
+		errs = append(errs, r.EmitJSON(ownerLine{"destination", name, status.Owners[name]}))
 	}
 	for _, b := range status.Blockers {
 		errs = append(errs, r.EmitJSON(blockerLine{"blocker", b.PID, b.User, b.Application, b.State, b.Age.Seconds(), b.Query}))
@@ -112,7 +118,7 @@ func lanesByRelay(relaysAndLeases store.Standing) map[string]int {
 	return lanes
 }
 
-func printStatus(r *cmdutil.Runtime, status store.Status) error {
+func printStatus(r *cmdutil.Runtime, s store.Outbox, status store.Status) error {
 	t := render.Table{Headers: []string{"STATE", "DESTINATION", "LAST FAILURE", "ROWS", "OLDEST"}, Shrinkable: []int{1}}
 	for _, g := range status.Groups {
 		t.AddRow(render.Printable(string(g.State)), render.Printable(render.OrDash(g.Destination)),
@@ -126,14 +132,16 @@ func printStatus(r *cmdutil.Runtime, status store.Status) error {
 	for _, g := range status.Groups {
 		if g.Holding > 0 {
 			fmt.Fprintf(r.Stdout, "%s: the rows behind %s that failed wait: holdfast outbox rearm publishes them again, release lets the others go on\n",
-				render.Printable(cmp.Or(g.Destination, "the default exchange")), textfmt.Count(g.Holding, "row"))
+				destinationName(g.Destination), textfmt.Count(g.Holding, "row"))
 		}
 	}
 	for _, w := range status.Waiting(r.Now()) {
-		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", render.Printable(cmp.Or(w.Destination, "the default exchange")),
+		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", destinationName(w.Destination),
 			render.Printable(w.State), render.Age(w.Since, r.Now()), textfmt.Count(w.Rows, "row"))
+		printMoves(r, s, status.Standing, w)
 	}
 	printRelays(r, status)
+	printOwners(r, status.Owners)
 	for _, b := range status.Blockers { // open transactions that delay the publication of rows
 		if b.PID == 0 { // a prepared transaction has no process, and Application is its name
 			escapedForSQL := strings.ReplaceAll(render.Printable(b.Application), "'", "''")
@@ -154,6 +162,16 @@ func printRelays(r *cmdutil.Runtime, status store.Status) {
 	}
 	lanes := lanesByRelay(status.Standing)
 	for _, relay := range status.Relays {
-		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", render.Printable(cmp.Or(relay.Name, relay.ID)), lanes[relay.ID], store.Lanes, render.Age(relay.SeenAt, r.Now()))
+		where := "on " + render.Printable(relay.Broker.String())
+		if relay.IgnoresOwners() {
+			where = "of an older release"
+		}
+		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago, %s\n", relayName(relay), lanes[relay.ID], store.Lanes, render.Age(relay.SeenAt, r.Now()), where)
 	}
+}
+
+func relayName(relay store.Relay) string { return render.Printable(cmp.Or(relay.Name, relay.ID)) }
+
+func destinationName(name string) string {
+	return render.Printable(cmp.Or(name, "the default exchange"))
 }

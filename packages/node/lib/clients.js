@@ -157,13 +157,11 @@ function ofDrizzle(transaction) {
 async function ofTypeORM(transaction) {
   const dataSource = transaction.dataSource ?? transaction.connection ?? transaction;
   const runner = transaction.queryRunner ?? transaction; // an EntityManager has one; a QueryRunner is one
-  const driver = runner.isTransactionActive ? await runner.connect() : undefined;
+  if (!runner.isTransactionActive) throw new TypeError("TypeORM commits each statement by itself here: give the argument of transaction's function");
+  const driver = await runner.connect();
   /** @type {Client["query"]} */
   const query = (sql, values) => transaction.query(sql, values);
-  // On PostgreSQL, TypeORM is accepted even without an active transaction, and so without a driver. On MySQL it is not,
-  // since its deadlocks must be watched.
   if (!["mysql", "mariadb"].includes(dataSource.options.type)) return { query, identity: dataSource, driver: ifNodePostgres(driver) };
-  if (!driver) throw new TypeError("TypeORM commits each statement by itself here: give the argument of transaction's function");
   return { query, isMySQL: true, driver };
 }
 

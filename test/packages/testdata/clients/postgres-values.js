@@ -9,7 +9,8 @@ const options = { orderingKey: 7, headers: { tenant: "acme" }, notBefore: new Da
 
 async function useORM(name) {
   const client = await clients[name]();
-  if (name !== "typeorm") await assert.rejects(addToOutbox(client.outside, "shop", "outside", {}), /commits each statement/);
+  const outsides = name === "typeorm" ? [client.outside, client.outside.manager, client.outside.createQueryRunner()] : [client.outside];
+  for (const outside of outsides) await assert.rejects(addToOutbox(outside, "shop", "outside", {}), /commits each statement/);
   await client.transaction((tx) => addToOutbox(tx, "shop", name, Buffer.of(255), options));
   await client.transaction(async (tx) => {
     assert.equal(await once(tx, name, "1"), true);

@@ -10,7 +10,7 @@ handled messages). A "record" is a row of the inbox.
 
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any
 
 from . import _mysql
@@ -45,10 +45,9 @@ def expect_commit(connection: Any, write: Write, lookup: tuple[str, list[Any]] |
     """
     if connection.in_atomic_block:
         watcher = _watcher_of(connection)
-        # Each record gets a callback, which looks it up. A row of the outbox needs none if an earlier write has one,
-        # because that notices a rollback of the whole transaction too.
-        if lookup or not watcher.transaction.has_write:
-            watcher.transaction.has_write = True
+        # Each record gets a callback, which looks it up. A row of the outbox needs none if an earlier write of the same
+        # atomic block has one, because Django rolls both back together.
+        if lookup or watcher.block() not in watcher.transaction.blocks_with_write:
             watcher.add_callback(write, lookup)
 
 
@@ -102,7 +101,7 @@ class _Transaction:
     def __init__(self) -> None:
         self.callback_count = 0  # the _Callback objects that Django still has
         self.is_guarded = False  # guard was called: see must_fail
-        self.has_write = False  # a callback is waiting for the commit of a write
+        self.blocks_with_write: set[Hashable] = set()  # the blocks in which a callback waits for the commit of a write
         self.why_ended = ""  # set if MySQL has rolled it back, or may have
         self.savepoints: dict[str, int] = {}  # by name, the number of records that were written before it
         self.record_count = 0  # how many were written; they are numbered from 0
@@ -174,6 +173,10 @@ class _Watcher:
             self.program_wants_rollback = False
         return result
 
+    def block(self) -> Hashable:
+        """Identifies the innermost atomic block that has a savepoint, or else the outermost block."""
+        return tuple(filter(None, self.connection.savepoint_ids))
+
     def note_ended(self, why: str) -> None:
         """Notes that MySQL has rolled the transaction back. It adds a callback if there is none, so that this
         note is forgotten when Django ends the transaction too.
@@ -207,6 +210,9 @@ class _Callback:
         # transaction.
         self._outer_exception = sys.exc_info()[1]
         self._called = False
+        self._block = watcher.block()
+        if write is not None:
+            self._transaction.blocks_with_write.add(self._block)
         self._transaction.callback_count += 1
         self._record_number = self._transaction.record_count  # used only for a record, which has a lookup
         if lookup:
@@ -250,8 +256,11 @@ class _Callback:
             return
         self._transaction.callback_count -= 1
         if self._write is not None:
-            self._transaction.has_write = False  # so that a later row of the outbox gets a callback of its own
+            self._transaction.blocks_with_write.discard(self._block)
             if self._is_unnoticed():
+                if self._lookup is None and self._watcher.just_rolled_back_to_savepoint:
+                    # The transaction goes on. Its other rows with this destination and key must not pass for a repeat.
+                    self._write.name = object()
                 # rollback_exc is the error for which Django has marked the transaction for rollback. Older versions
                 # lack it.
                 self._write.failed(ROLLED_BACK, self._watcher.error or getattr(self._watcher.connection, "rollback_exc", None))

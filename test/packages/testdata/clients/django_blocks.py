@@ -202,6 +202,38 @@ for order, handle in enumerate(FAILED + CHOSEN + COMMITTED):
 assert "rollback" not in vars(django.db.connections["default"])
 
 
+def add_in_an_inner_block(*, fails):
+    with transaction.atomic(), suppress(IntegrityError):
+        add_to_outbox(connection, "inner", "order.paid", {})
+        if fails:
+            fail()
+
+
+def inner_blocks(*failures):
+    def handle(block):
+        with block():
+            for fails in failures:
+                add_in_an_inner_block(fails=fails)
+
+    return handle
+
+
+def caught_outside_an_inner_block(block):
+    with block(), suppress(IntegrityError), transaction.atomic():
+        add_to_outbox(connection, "inner", "order.paid", {})
+        fail()
+
+
+check(110, inner_blocks(True), "retry", 1)
+check(111, inner_blocks(False, True, False), "retry", 1)
+check(112, inner_blocks(False, False), "done", 1)
+check(113, caught_outside_an_inner_block, "done", 1)
+check(114, lambda _: inner_blocks(True, False)(transaction.atomic), "retry", 0)
+with connection.cursor() as events:
+    events.execute(f"SELECT count(*) FROM {'holdfast_outbox' if ON_MYSQL else 'holdfast.outbox'} WHERE destination = 'inner'")
+    assert events.fetchone() == (5,)
+
+
 def without_a_block(_):
     once(connection, "billing", "in middleware")
     with suppress(IntegrityError):

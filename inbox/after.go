@@ -56,7 +56,7 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 	if duplicate {
 		return Result{Outcome: Duplicate, Earlier: countDuplicate(ctx, in, handled, earlier)}, nil
 	}
-	inner, call, end := beginCall(ctx, messageKey{consumer, id.Message})
+	inner, call, end := beginCall(ctx, nil, messageKey{consumer, id.Message})
 	defer end()
 	if err := fn(inner); err != nil {
 		return Result{}, err

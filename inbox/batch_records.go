@@ -112,11 +112,11 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 		memo.JoinBatch(item.message) // if an operator has replayed it, the broker must not deduplicate what fn publishes
 	}
 	scope := &batchScope{recorded: items}
-	ctx, call, end := beginCall(ctx, keys...) // SetAside finds call, and sets its flag aside
-	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1} // the inbox's functions note here what they do for fn
 	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
 	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), cmp.Or(items[0].memo, memo))
+	ctx, call, end := beginCall(ctx, tx, keys...) // SetAside finds call, and sets its flag aside
+	defer end()
 	err := applyAndCheck(ctx, tx, fn) // on MySQL, also fails if fn has ignored an error that ended the transaction
 	aside := call.aside.Load()
 	outOfOrder := scope.outOfOrder.Load()

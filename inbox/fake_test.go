@@ -94,6 +94,10 @@ func (x *tx) ComparePlaces(context.Context, store.Handled, store.InboxPlace) (bo
 
 func (x *tx) SetLaterPlaces(context.Context, string, string, store.InboxPlaces) error { return nil }
 
+func (x *tx) HasRecords(_ context.Context, consumer string) (bool, error) {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(x.fakeStore.handled)), func(k key) bool { return k.consumer == consumer }), x.down
+}
+
 func (x *tx) LockMark(_ context.Context, consumer, aggregate string) (store.Mark, bool, error) {
 	m, ok := x.fakeStore.marks[key{consumer, aggregate}]
 	return m, ok, x.down

@@ -29,13 +29,13 @@ func Advance(ctx context.Context, tx store.InboxTx, consumer, aggregate string, 
 	if n > m.Sequence {
 		was := m
 		m.Sequence = n
-		recordMarkChange(ctx, markChange{consumer, aggregate, was, m})
+		recordMarkChange(callContext(ctx, tx), markChange{consumer, aggregate, was, m})
 	}
 	return setMark(ctx, tx, consumer, aggregate, m)
 }
 
-// Rewind moves a mark back, to admit events that would be stale. You need it if an event with a time in the future has
-// moved the mark, or to build a projection again. Afterwards, replay the events.
+// Rewind moves a mark back, to admit events that would be stale. You need it if an event with a wrong time has moved
+// the mark, or to build a projection again. Afterwards, replay the events.
 //
 // Of to, only Time and Sequence are used. Each changes the mark only if it is lower, so a rewind never makes further
 // events stale. The mark's statistics, its counts of stale events and gaps, stay.
@@ -96,6 +96,7 @@ func recordMarkChange(ctx context.Context, change markChange) {
 		next.previous = &last
 	}
 	handlercall.MemoOf(ctx).Put(next)
+	rememberMemo(handlercall.MemoOf(ctx)) // for a SetAside with another context
 }
 
 // endEvent ends the current event. Its undo log stays until the next change of a mark, because the handler may still

@@ -37,8 +37,7 @@ var (
 // again after a rollback: put it into an outbox.
 //
 // If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the consumer parks the
-// message as possibly half done. [DoneAtCommit] turns that off. ctx must come from the handler's context, and fn must use
-// the one that it receives, through which [SetAside] finds this call.
+// message as possibly half done. [DoneAtCommit] turns that off. ctx must come from the handler's context.
 //
 // If the id's record has another queue or type, fn does not run, and the error is a [holdfast.Hold] that wraps
 // [store.ErrOtherPlace]. It names the commands that declare whether the two do the same work. After one of them, the
@@ -66,7 +65,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 			return Result{Outcome: Duplicate, Earlier: earlier}, nil
 		}
 	}
-	ctx, call, end := beginCall(ctx, key)
+	ctx, call, end := beginCall(ctx, tx, key)
 	defer end()
 	if err := applyOrUndo(ctx, tx, handled, memo, fn); err != nil {
 		return Result{}, err

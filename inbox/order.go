@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -34,16 +35,22 @@ const (
 // how a store may keep a time.
 const firstYear, lastYear = 1678, 2261
 
+// maxClockLead is how far a producer's clock may be ahead of the consumer's. It is far below an hour, so that it also
+// catches local time that passes for UTC.
+const maxClockLead = 5 * time.Minute
+
 // Latest compares the event's own time with the newest time that consumer has seen for
 // aggregate. If the event is newer, the mark moves to it. Otherwise the event is
 // [Stale]: it is counted in the mark's statistics, [slog.Default] logs it at level info, and
 // the handler should skip it.
 //
-// An event with an equal time is stale, so the same event is skipped when it comes
-// again. If two events of one aggregate can have the same time, to the microsecond, use
-// [Sequence]. The time comes from the producer's clock. An event with a time in the
-// future makes all later ones stale, until [Rewind]. A time outside the years 1678 to
-// 2261 is refused, with an error that parks the message: the consumer keeps it for a person.
+// An event with an equal time, to the microsecond, may be another event or a repeat, and only the inbox's records can
+// tell. So it is [InOrder], and [Once] or [Handle] skips it if it is a duplicate. If consumer has no records at all,
+// as when it uses only Latest, such an event is stale.
+//
+// The time comes from the producer's clock. One that is more than 5 minutes ahead of this process's would make the
+// later events stale. It is refused, like a time before the year 1678, with an error that parks the message: the
+// consumer keeps it for a person.
 //
 // [Once] records a message as handled. Call Latest before it and in the same transaction, not inside Once's fn. Then a
 // skipped event is not recorded, and you can replay it after a rewind. Nothing takes effect until the caller commits.
@@ -56,15 +63,38 @@ func Latest(ctx context.Context, tx store.InboxTx, consumer, aggregate string, a
 	if y := at.Year(); y < firstYear || y > lastYear {
 		return "", parkAsInvalid(fmt.Errorf("the year of at must be %d to %d, not %d", firstYear, lastYear, y))
 	}
-	return checkOrder(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any) {
-		was := m.Time
-		if !at.After(was) {
+	if lead := time.Until(at); lead > maxClockLead {
+		return "", parkAsInvalid(fmt.Errorf("the event's time %s is %v ahead of this clock, and would make later events stale: check both clocks and the time zone",
+			at.Format(time.RFC3339), lead.Round(time.Second)))
+	}
+	return checkOrder(ctx, tx, consumer, aggregate, func(m *store.Mark) (_ Order, _ []any, err error) {
+		apply := at.After(m.Time)
+		if at.Equal(m.Time) {
+			apply, err = admitTie(ctx, tx, consumer)
+		}
+		if !apply {
 			m.Stale++
-			return Stale, []any{"event_at", at, "last_at", was}
+			return Stale, []any{"event_at", at, "last_at", m.Time}, err
 		}
 		m.Time = at
-		return InOrder, nil
+		return InOrder, nil, nil
 	})
+}
+
+// admitTie reports whether an event with the same time as the mark may go on, because the inbox's records keep it from
+// being applied twice. Before [Once], nothing says that Once will follow, except that consumer has records: the event
+// that has set the mark would have left one.
+func admitTie(ctx context.Context, tx store.InboxTx, consumer string) (bool, error) {
+	notes := callContext(ctx, tx)
+	if call := callIn(notes); call != nil && call.recorded {
+		batching.InboxLogOf(notes).MovedMark.Store(true) // the event has an effect, so a Batch must keep its record
+		return true, nil
+	}
+	hasRecords, err := tx.HasRecords(ctx, consumer)
+	if err != nil {
+		return false, fmt.Errorf("inbox: %s: looking for its records: %w", consumer, err)
+	}
+	return hasRecords, nil
 }
 
 // Sequence compares the event's number with the last one that consumer has seen for
@@ -92,38 +122,42 @@ func Sequence(ctx context.Context, tx store.InboxTx, consumer, aggregate string,
 	if n < 1 {
 		return "", parkAsInvalid(fmt.Errorf("n must be at least 1, not %d: the first event of an aggregate is number 1", n))
 	}
-	return checkOrder(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any) {
+	return checkOrder(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any, error) {
 		last := m.Sequence
 		switch {
 		case n <= last:
 			m.Stale++
-			return Stale, []any{"event_sequence", n, "last_sequence", last}
+			return Stale, []any{"event_sequence", n, "last_sequence", last}, nil
 		case n > last+1:
 			m.Gaps++
-			return Gap, []any{"event_sequence", n, "last_sequence", last}
+			return Gap, []any{"event_sequence", n, "last_sequence", last}, nil
 		}
 		m.Sequence = n
-		return InOrder, nil
+		return InOrder, nil, nil
 	})
 }
 
 // checkOrder locks the mark, lets judge change it, and writes it. judge returns the event's order, and the attributes
 // for the log if the event is out of order.
 func checkOrder(
-	ctx context.Context, tx store.InboxTx, consumer, aggregate string, judge func(*store.Mark) (Order, []any),
+	ctx context.Context, tx store.InboxTx, consumer, aggregate string, judge func(*store.Mark) (Order, []any, error),
 ) (Order, error) {
 	m, _, err := lockMark(ctx, tx, consumer, aggregate)
 	if err != nil {
 		return "", err
 	}
 	was := m
-	order, details := judge(&m)
+	order, details, err := judge(&m)
+	if err != nil {
+		return "", err
+	}
 	if err := setMark(ctx, tx, consumer, aggregate, m); err != nil { // also if only its statistics have changed
 		return "", err
 	}
-	recordMarkChange(ctx, markChange{consumer, aggregate, was, m}) // to be undone if the event fails or is set aside
+	notes := callContext(ctx, tx)
+	recordMarkChange(notes, markChange{consumer, aggregate, was, m}) // to be undone if the event fails or is set aside
 	if order != InOrder {
-		noteOutOfOrder(ctx) // a Batch records its messages as handled in advance, and may have to take that back
+		noteOutOfOrder(notes) // a Batch records its messages as handled in advance, and may have to take that back
 		slog.InfoContext(ctx, "holdfast: event out of order",
 			append([]any{"consumer", consumer, "aggregate", aggregate, "order", string(order)}, details...)...)
 	}

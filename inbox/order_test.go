@@ -78,7 +78,7 @@ func TestRewind_lets_in_what_was_kept_out(t *testing.T) {
 	x := &tx{fakeStore: db}
 	now := time.Now()
 	future, correction := now.Add(24*time.Hour), now
-	_, _ = inbox.Latest(t.Context(), x, consumer, aggregate, future)
+	db.marks[key{consumer, aggregate}] = store.Mark{Time: future.Truncate(time.Microsecond)}
 	if order, _ := inbox.Latest(t.Context(), x, consumer, aggregate, correction); order != inbox.Stale {
 		t.Fatalf("%s", order)
 	}

@@ -61,14 +61,13 @@ func textColumns(m *holdfast.Message) map[string]*string {
 // that a database does not accept as text (invalid UTF-8, NUL) are replaced. [Restore]
 // turns the row back into a message, whose properties have those bytes again.
 //
-// Inside fn of [Once] or [After], pass the context that fn received. Then the message
-// is not recorded as handled, and it runs when it is replayed. An earlier
+// Inside fn of [Once] or [After], the message is not recorded as handled, and it runs when it is replayed. An earlier
 // record stays: if the message was already applied by another delivery, it is a
 // duplicate even when it is replayed.
 //
 // SetAside moves back the marks that [Latest], [Sequence] and [Advance] have moved, so that the message is not stale
-// when it is replayed. For that, all these calls need the context of a [holdfast.Consumer]'s handler, or one derived
-// from it. Without such a context, move the marks back yourself with [Rewind].
+// when it is replayed. For that, those calls need the context of a [holdfast.Consumer]'s handler, or must run inside
+// [Handle] or a [Batch]. Otherwise, move the marks back yourself with [Rewind].
 //
 // A message may carry several events, of which the first are applied already. Only the marks of the last event go
 // back, and an event ends when a [Once] or [After] returns. So apply each event in its own Once. Otherwise the marks of
@@ -89,9 +88,10 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if err = errors.Join(parkAsInvalid(err), require(tx != nil, errNoTx)); err != nil { // both errors park the message
 		return err
 	}
-	log := batching.InboxLogOf(ctx)         // what the inbox has done in this call of the handler
+	notes := messageContext(ctx, tx, consumer, m)
+	log := batching.InboxLogOf(notes)       // what the inbox has done in this call of the handler
 	if log.Shared && log.MovedMark.Load() { // the handler's call has several messages, and any of them may have moved the mark
-		return splitBatch(ctx, tx, consumer)
+		return splitBatch(ctx, notes, tx, consumer)
 	}
 	log.AddWrite()
 	row := asideOf(consumer, m, reason, note)
@@ -107,9 +107,9 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if err != nil {
 		return fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, m.ID, err)
 	}
-	flagSetAside(ctx, messageKey{consumer, m.ID}) // a surrounding Once, After or Batch must leave no record of m
-	if marks, ok := tx.(store.InboxTx); ok {      // only such a transaction can move marks
-		return lastEvent(ctx).undoAll(ctx, marks, consumer)
+	flagSetAside(notes)                      // a surrounding Once, After or Batch must leave no record of m
+	if marks, ok := tx.(store.InboxTx); ok { // only such a transaction can move marks
+		return lastEvent(notes).undoAll(ctx, marks, consumer)
 	}
 	return nil
 }
@@ -119,10 +119,10 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 //
 // The handler may ignore the error and commit. For that case, splitBatch undoes the last change of a mark, which is the
 // likeliest to be this message's, unless its event has ended. Earlier changes may belong to other messages.
-func splitBatch(ctx context.Context, tx store.SetAsideTx, consumer string) error {
-	batching.InboxLogOf(ctx).MustSplit.Store(true)
+func splitBatch(ctx, notes context.Context, tx store.SetAsideTx, consumer string) error {
+	batching.InboxLogOf(notes).MustSplit.Store(true)
 	marks, ok := tx.(store.InboxTx)
-	if last := openEvent(ctx); ok && last != nil {
+	if last := openEvent(notes); ok && last != nil {
 		return errors.Join(batching.ErrRunAgain, last.undo(ctx, marks, consumer))
 	}
 	return batching.ErrRunAgain

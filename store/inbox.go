@@ -70,6 +70,9 @@ type InboxTx interface {
 	// SetLaterPlaces replaces [Handled].Later of a record that RecordInbox has returned in this transaction.
 	SetLaterPlaces(ctx context.Context, consumer, id string, later InboxPlaces) error
 
+	// HasRecords reports whether the inbox has any record of a consumer.
+	HasRecords(ctx context.Context, consumer string) (bool, error)
+
 	// LockMark returns the mark of an aggregate, and whether there was one. It locks the
 	// mark until the transaction ends.
 	LockMark(ctx context.Context, consumer, aggregate string) (Mark, bool, error)

@@ -141,6 +141,15 @@ func (t *Tx) ForgetInbox(ctx context.Context, consumer, id string) error {
 	return classify("forgetting in the inbox", t.conn.exec(ctx, `DELETE FROM {inbox} WHERE `+isRecord, consumer, id))
 }
 
+// HasRecords implements [store.InboxTx].
+func (t *Tx) HasRecords(ctx context.Context, consumer string) (bool, error) {
+	if t.invalid != nil {
+		return false, t.invalid
+	}
+	found, err := storesql.ScanValue[bool](t.conn.queryRow(ctx, `SELECT EXISTS (SELECT 1 FROM {inbox} WHERE consumer = ?)`, consumer))
+	return found, classify("reading the inbox", err)
+}
+
 // WithInbox implements [store.Inbox]. It returns fn's error unchanged.
 func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) error {
 	var fnErr error

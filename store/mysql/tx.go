@@ -23,6 +23,9 @@ var (
 	_ store.SetAsideTx = (*Tx)(nil)
 )
 
+// Unwrap returns the caller's transaction. The inbox recognises two wrappers of one transaction by it.
+func (t *Tx) Unwrap() any { return t.conn.db }
+
 // CheckTransaction returns [store.ErrBusy] if MySQL has ended the transaction, as it does after a deadlock. Later
 // statements would then commit by themselves, so every write begins with this check. It costs one round trip. A session
 // with autocommit off would hide the end by beginning a new transaction, and gets [store.ErrConfig].

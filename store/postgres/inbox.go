@@ -47,6 +47,16 @@ func (t *Tx) ForgetInbox(ctx context.Context, consumer, id string) error {
 	return classify("forgetting in the inbox", n.grants("SELECT, DELETE ON {Inbox}"), err)
 }
 
+// HasRecords implements [store.InboxTx].
+func (t *Tx) HasRecords(ctx context.Context, consumer string) (bool, error) {
+	n, err := t.layout.names()
+	if err != nil {
+		return false, err
+	}
+	found, err := storesql.ScanValue[bool](t.conn.queryRow(ctx, n.sql(`SELECT (SELECT min(id) FROM {Inbox} WHERE consumer = $1) IS NOT NULL`), consumer))
+	return found, classify("reading the inbox", n.grants("SELECT ON {Inbox}"), err)
+}
+
 // lockMarkSQL locks a mark with an update that changes nothing. It creates a missing row, so that transactions wait for
 // each other even on a new mark. set_at stays null in such a row until the mark is really set.
 const lockMarkSQL = `

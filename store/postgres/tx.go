@@ -25,13 +25,19 @@ var (
 	_ store.SetAsideTx = (*Tx)(nil)
 )
 
+// Unwrap returns the caller's transaction. The inbox recognises two wrappers of one transaction by it.
+func (t *Tx) Unwrap() any { return t.conn.handle() }
+
 // conn abstracts over pgx and database/sql transactions.
 type conn interface {
+	handle() any
 	exec(ctx context.Context, statement string, args ...any) error
 	queryRow(ctx context.Context, statement string, args ...any) storesql.Row
 }
 
 type pgxTx struct{ tx pgx.Tx }
+
+func (c pgxTx) handle() any { return c.tx }
 
 func (c pgxTx) exec(ctx context.Context, statement string, args ...any) error {
 	_, err := c.tx.Exec(ctx, statement, c.asParameters(args)...)
@@ -52,6 +58,8 @@ func (c pgxTx) asParameters(args []any) []any {
 }
 
 type sqlTx struct{ tx Execer }
+
+func (c sqlTx) handle() any { return c.tx }
 
 // codeNoTransaction is no_active_sql_transaction.
 const codeNoTransaction = "25P01"

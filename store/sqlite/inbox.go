@@ -38,6 +38,14 @@ func (t *Tx) ForgetInbox(ctx context.Context, consumer, id string) error {
 	return classify("forgetting in the inbox", err)
 }
 
+// HasRecords implements [store.InboxTx].
+func (t *Tx) HasRecords(ctx context.Context, consumer string) (bool, error) {
+	if t.invalid != nil {
+		return false, t.invalid
+	}
+	return queryOne(ctx, t.conn, "the inbox", storesql.ScanValue[bool], t.sql(`SELECT EXISTS (SELECT 1 FROM {inbox} WHERE consumer = ?)`), consumer)
+}
+
 const markSQL = `SELECT time, sequence, stale, gaps FROM {marks} WHERE consumer = ? AND aggregate = ?`
 
 // LockMark implements [store.InboxTx]. It takes the file's single write lock.

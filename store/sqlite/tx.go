@@ -24,6 +24,9 @@ var (
 	_ store.SetAsideTx = (*Tx)(nil)
 )
 
+// Unwrap returns the caller's transaction. The inbox recognises two wrappers of one transaction by it.
+func (t *Tx) Unwrap() any { return t.conn }
+
 // check makes sure that the next statement runs in a transaction.
 func (t *Tx) check(ctx context.Context) error {
 	if t.invalid != nil || !t.needsTxProbe {

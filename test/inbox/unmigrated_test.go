@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// makeOlder replaces the tables by those that lack the last migration.
+// makeOlder replaces the tables by those from before the inbox's last migration.
 func (a dbAddress) makeOlder(t *testing.T, s *service) {
 	t.Helper()
 	const down = false

@@ -43,7 +43,7 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 func TestEachOlderVersionIsRefusedUntilItIsMigrated(t *testing.T) {
 	for version := 1; version <= 7; version++ {
 		_, s := atVersion(t, version)
-		if err := s.Check(t.Context()); !errors.Is(err, store.ErrSchema) || !strings.Contains(err.Error(), "needs 8: run holdfast migrate") {
+		if err := s.Check(t.Context()); !errors.Is(err, store.ErrSchema) || !strings.Contains(err.Error(), "needs 9: run holdfast migrate") {
 			t.Errorf("version %d: %v", version, err)
 		}
 		must(t, s.Migrate(t.Context()))

@@ -45,6 +45,8 @@ type delivery struct {
 	topic     string     // its source: the application's topic, also if raw is a copy in a retry or hold topic
 	counted   openRecord // its line in the ledger when it was claimed; deliveries includes this one
 	flow      int        // session.flow when it was claimed, which counts the calls of Consume
+	claimedAt time.Time  // about
+	mustPark  error      // see [broker.Facts]
 
 	// decode sets these before Receive returns the delivery, mostly while the commit that counts it is under way.
 	message    *broker.Message
@@ -118,7 +120,7 @@ func (d *delivery) Message() *broker.Message { return d.message }
 
 // Facts implements [broker.Delivery].
 func (d *delivery) Facts() broker.Facts {
-	return broker.Facts{Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr}
+	return broker.Facts{Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr, MustPark: d.mustPark}
 }
 
 // Lapsed implements [broker.Delivery]. The consumer calls it before it starts work, to ask whether the delivery has

@@ -18,7 +18,7 @@ import (
 	"strings"
 )
 
-// ledger says which records of a partition a group has settled: all below next, except the open ones. The group commits
+// ledger says which records of a partition a group has settled: all below next, except the open ones and the tails. The group commits
 // the lowest unsettled offset, so a client that ignores the ledger repeats records and skips none.
 //
 // The state of an open record is 0 if it was never delivered, and otherwise its deliveries plus one. A run is one or
@@ -36,10 +36,15 @@ import (
 //	    and another last gap, of 0
 //	CRC-32 of the committed offset and all of the above
 //
+// A ledger with tails has tailsPrefix instead, and begins with their number. For each it then has the hash, in eight
+// bytes, the distance of from to the committed offset, and the count. Releases up to 0.0.9 would take the records of a
+// tail for settled. So they must not know this prefix: they then repeat all records from the committed offset on.
+//
 // The checksum covers the offset because some tools move an offset and keep its metadata.
 type ledger struct {
-	next int64
-	open []openRecord // by offset
+	next  int64
+	open  []openRecord // by offset
+	tails []keyTail    // by hash
 
 	// reserved is how many offsets from next on are reserved. Their records need not exist yet.
 	reserved int
@@ -52,8 +57,19 @@ type openRecord struct {
 	delivered  bool // a consumer may have seen it; stays set when a clean hand-back takes deliveries back to 0
 }
 
+// keyTail says that the records of one key are unsettled from an offset on, and that none of them is being delivered.
+type keyTail struct {
+	hash  uint64 // see keyHash
+	from  int64
+	count int // of those below the ledger's end
+}
+
 const (
 	ledgerPrefix = "holdfast1:"
+	tailsPrefix  = "holdfast2:"
+
+	// tailSize is the bytes of a tail with up to two million records, within 268 million offsets.
+	tailSize = 8 + 4 + 3
 
 	// maxMetadata is the default of the broker's offset.metadata.max.bytes.
 	maxMetadata = 4096
@@ -101,25 +117,61 @@ func (l ledger) find(offset int64) (openRecord, bool) {
 	return l.open[i], true
 }
 
-// settled reports whether the group is done with the record at offset.
+// settled reports whether the group is done with the record at offset, if that is in no tail.
 func (l ledger) settled(offset int64) bool {
 	_, open := l.find(offset)
 	return offset < l.next && !open
 }
 
+// inTail reports whether a tail has the record with that key and offset.
+func (l ledger) inTail(key []byte, offset int64) bool {
+	if len(l.tails) == 0 || len(key) == 0 || offset >= l.next {
+		return false
+	}
+	i, found := slices.BinarySearchFunc(l.tails, keyHash(key), func(t keyTail, hash uint64) int { return cmp.Compare(t.hash, hash) })
+	return found && offset >= l.tails[i].from
+}
+
+// firstTail returns the lowest offset of any tail, or else next.
+func (l ledger) firstTail() int64 {
+	first := l.next
+	for _, t := range l.tails {
+		first = min(first, t.from)
+	}
+	return first
+}
+
+// countInTails returns how many records the tails have.
+func (l ledger) countInTails() (n int64) {
+	for _, t := range l.tails {
+		n += int64(t.count)
+	}
+	return n
+}
+
 // lowest returns the lowest unsettled offset.
 func (l ledger) lowest() int64 {
 	if len(l.open) > 0 {
-		return l.open[0].offset
+		return min(l.open[0].offset, l.firstTail())
 	}
-	return l.next
+	return l.firstTail()
 }
 
 // encode returns what to commit. If the metadata would be longer than limit, it leaves out the end of the ledger, whose
 // records then count as never delivered. The metadata is empty if no record is open or reserved.
 func (l ledger) encode(limit int) (offset int64, metadata string) {
 	offset = l.lowest()
-	var data []byte
+	prefix, data := ledgerPrefix, []byte(nil)
+	if len(l.tails) > 0 {
+		prefix, data = tailsPrefix, binary.AppendUvarint(data, uint64(len(l.tails)))
+		for _, t := range l.tails {
+			data = binary.BigEndian.AppendUint64(data, t.hash)
+			data = binary.AppendUvarint(binary.AppendUvarint(data, uint64(t.from-offset)), uint64(min(t.count, math.MaxInt32)))
+		}
+		if len(data) > ledgerRoom(limit) {
+			return offset, ""
+		}
+	}
 	runsEnd, next := offset, l.next // runsEnd is the offset after the runs that data has so far
 	for rest := l.open; len(rest) > 0; {
 		first, runLength := rest[0], 1
@@ -135,6 +187,11 @@ func (l ledger) encode(limit int) (offset int64, metadata string) {
 		if len(longer) > ledgerRoom(limit) { // end the ledger before this run
 			next = first.offset
 			l.reserved = 0 // a reservation begins at next, and would now cover the wrong offsets
+			isBeyond := func(t keyTail) bool { return t.from > next }
+			if slices.ContainsFunc(l.tails, isBeyond) { // so is that tail, whose records are then read like new ones
+				cut := ledger{next: next, open: l.open[:len(l.open)-len(rest)], tails: slices.DeleteFunc(slices.Clone(l.tails), isBeyond)}
+				return cut.encode(limit)
+			}
 			break
 		}
 		data = longer
@@ -148,13 +205,13 @@ func (l ledger) encode(limit int) (offset int64, metadata string) {
 	if l.reserved > 0 {
 		data = append(binary.AppendUvarint(data, uint64(2*l.reserved+1)), 0, 0)
 	}
-	return offset, sealLedger(offset, data)
+	return offset, sealLedger(prefix, offset, data)
 }
 
 // sealLedger adds the prefix and the checksum to data.
-func sealLedger(offset int64, data []byte) string {
+func sealLedger(prefix string, offset int64, data []byte) string {
 	sum := crc32.Update(crc32.ChecksumIEEE(binary.BigEndian.AppendUint64(nil, uint64(offset))), crc32.IEEETable, data)
-	return ledgerPrefix + base64.RawStdEncoding.EncodeToString(binary.BigEndian.AppendUint32(slices.Clip(data), sum))
+	return prefix + base64.RawStdEncoding.EncodeToString(binary.BigEndian.AppendUint32(slices.Clip(data), sum))
 }
 
 // decodeLedger reads a commit. It ignores metadata that is another client's, damaged or made for another offset: the
@@ -174,23 +231,27 @@ func hasLedger(offset int64, metadata string) bool {
 // emptyLedger returns metadata without an open record: just a last gap of 0. Unlike the empty metadata from encode, it
 // shows that Holdfast has made the commit. On the driver's own topics, that tells a consumer's commit from an
 // operator's reset of the offsets.
-func emptyLedger(offset int64) string { return sealLedger(offset, []byte{0}) }
+func emptyLedger(offset int64) string { return sealLedger(ledgerPrefix, offset, []byte{0}) }
 
 func unsealLedger(offset int64, metadata string) (l ledger, ok bool) {
-	data, err := base64.RawStdEncoding.DecodeString(strings.TrimPrefix(metadata, ledgerPrefix))
+	prefix := ledgerPrefix
+	if strings.HasPrefix(metadata, tailsPrefix) {
+		prefix = tailsPrefix
+	}
+	data, err := base64.RawStdEncoding.DecodeString(strings.TrimPrefix(metadata, prefix))
 	end := len(data) - crc32.Size
 	if err != nil || offset < 0 || end <= 0 { // even an empty ledger has one byte before its checksum
 		return l, false
 	}
-	if sealLedger(offset, data[:end]) != metadata { // the prefix or the checksum is wrong
+	if sealLedger(prefix, offset, data[:end]) != metadata { // the prefix or the checksum is wrong
 		return l, false
 	}
-	l, ok = parseLedger(offset, data[:end])
+	l, ok = parseLedger(offset, data[:end], prefix == tailsPrefix)
 	return l, ok && l.lowest() == offset // encode always commits the lowest unsettled offset
 }
 
 // parseLedger reads the varints of a ledger, without its checksum.
-func parseLedger(offset int64, data []byte) (l ledger, ok bool) {
+func parseLedger(offset int64, data []byte, hasTails bool) (l ledger, ok bool) {
 	l.next = offset
 	ok = true
 	// read takes the next varint from data. It clears ok if there is none, or if it is above most.
@@ -202,6 +263,21 @@ func parseLedger(offset int64, data []byte) (l ledger, ok bool) {
 		}
 		data = data[size:]
 		return int64(n)
+	}
+	if hasTails {
+		for range read(maxMetadata) {
+			if len(data) < 8 {
+				return l, false
+			}
+			t := keyTail{hash: binary.BigEndian.Uint64(data)}
+			data = data[8:]
+			t.from = offset + read(math.MaxInt64-offset)
+			t.count = int(read(math.MaxInt32))
+			if len(l.tails) > 0 && t.hash <= l.tails[len(l.tails)-1].hash {
+				return l, false
+			}
+			l.tails = append(l.tails, t)
+		}
 	}
 	for ok {
 		l.next += read(math.MaxInt64 - l.next) // the settled offsets before a run, or after the last
@@ -224,5 +300,5 @@ func parseLedger(offset int64, data []byte) (l ledger, ok bool) {
 			l.next++
 		}
 	}
-	return l, ok
+	return l, ok && !slices.ContainsFunc(l.tails, func(t keyTail) bool { return t.from > l.next })
 }

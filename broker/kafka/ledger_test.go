@@ -33,7 +33,7 @@ func TestLedger_keeps_its_stored_form(t *testing.T) {
 func TestReservation_counts_one_delivery_however_many_members_die(t *testing.T) {
 	p := newPartition(partitionID{}, appTopic, ledger{next: 10})
 	p.reserve(2)
-	if _, metadata := p.snapshot().encode(maxMetadata); metadata != sealLedger(10, []byte{0, 5, 0, 0}) {
+	if _, metadata := p.snapshot().encode(maxMetadata); metadata != sealLedger(ledgerPrefix, 10, []byte{0, 5, 0, 0}) {
 		t.Errorf("stored as %q, which is not an empty run", metadata)
 	}
 	for range 3 {
@@ -54,8 +54,10 @@ func FuzzLedger(f *testing.F) {
 	f.Add(int64(7), append([]byte{0, 4}, slices.Repeat([]byte{2}, 101)...), uint16(0))
 	f.Add(int64(100), []byte{0, 4, 3, 33, 0, 0}, uint16(0))
 	f.Add(int64(-1), []byte("kgo-member"), uint16(0))
+	f.Add(int64(100), []byte{1, 0, 0, 0, 0, 0, 0, 0, 7, 0, 9, 3, 2, 50}, uint16(0))
+	f.Add(int64(100), slices.Concat([]byte{1, 0, 0, 0, 0, 0, 0, 0, 7, 90, 9, 0}, slices.Repeat([]byte{2, 1}, 60)), uint16(0))
 	f.Fuzz(func(t *testing.T, offset int64, data []byte, extra uint16) {
-		for _, metadata := range []string{string(data), sealLedger(offset, data)} { // no fuzzer guesses a checksum
+		for _, metadata := range []string{string(data), sealLedger(ledgerPrefix, offset, data), sealLedger(tailsPrefix, offset, data)} { // no fuzzer guesses a checksum
 			l := decodeLedger(offset, metadata)
 			if l.lowest() != max(offset, 0) || l.next < l.lowest() || len(l.open) > maxOpenRecords {
 				t.Fatalf("%d open records from %d to %d", len(l.open), l.lowest(), l.next)
@@ -68,6 +70,11 @@ func FuzzLedger(f *testing.F) {
 			cut := decodeLedger(at, short)
 			if len(short) > limit || cut.next > l.next || slices.ContainsFunc(l.open, func(o openRecord) bool { return cut.settled(o.offset) }) {
 				t.Fatalf("%d bytes of %d: %+v became %+v", len(short), limit, l, cut)
+			}
+			for _, tail := range l.tails {
+				if tail.from < cut.next && !slices.Contains(cut.tails, tail) {
+					t.Fatalf("%+v lost a tail in %+v", l, cut)
+				}
 			}
 		}
 	})

@@ -37,7 +37,8 @@ type entry struct {
 	key     string        // orders it among other records; empty if it has no order
 	delay   time.Duration // of a copy: how long it waits from when it was written
 	due     time.Time     // zero without a delay
-	settled bool
+	settled bool          // it needs no line in the ledger any more, which is also true once it has joined a tail
+	hash    uint64        // see tailHash
 
 	// The home of a copy is the partition that the failed record came from. A due copy is forwarded to the member that
 	// has that partition, so that it does not run at the same time as another record of its key.
@@ -46,6 +47,11 @@ type entry struct {
 }
 
 func (e *entry) size() int { return recordSize(e.raw) + entryOverhead }
+
+func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
+
+// mustStayOpen reports whether a tail would lose what is known about e.
+func (e *entry) mustStayOpen() bool { return false }
 
 // partition is the ledger of an assigned partition, and the records that wait for a delivery. It does no I/O. The session's
 // lock guards it.
@@ -68,21 +74,45 @@ type partition struct {
 	reservation  reservation  // offsets whose first delivery is committed in advance
 	lastSnapshot []openRecord // reused by snapshot
 
+	// For tails (session_tails.go), and to keep retention from them (session_retention.go).
+	tails        map[uint64]*tail // by keyHash
+	isBufferFull bool             // by itself, and not because all buffers together are
+	isCrowded    bool             // a claim has skipped records, and then found no room or no records for going on
+	crowdedAt    time.Time        // when that began, with next at crowdedNext
+	crowdedNext  int64
+	expiring     int64 // retention may soon delete the records below this offset, as was found at expiringAt
+	expiringAt   time.Time
+	needsCheck   bool
+	parkBelow    map[uint64]int64 // by keyHash: the key's records below this offset are parked
+
 	paused     bool         // its buffer is full
 	revoking   bool         // it is going to another member
 	forwarding int          // copies on their way to another partition
 	removals   holdRemovals // of a hold topic: tombstones that are not fetched yet, but remove waiting copies
 }
 
-// newPartition takes over from the ledger l of the last commit. Reading starts at its lowest unsettled offset.
+// newPartition takes over from the ledger l of the last commit. Reading starts at its first open record.
 func newPartition(id partitionID, kind topicKind, l ledger) *partition {
-	p := &partition{partitionID: id, kind: kind, next: l.next, read: l.lowest(), changed: true}
+	p := &partition{partitionID: id, kind: kind, next: l.next, changed: true, parkBelow: map[uint64]int64{}}
 	for _, o := range l.open {
 		p.open = append(p.open, &entry{openRecord: o})
 	}
+	for _, t := range l.tails {
+		p.beginTail(t.hash, t.from)
+		p.tails[t.hash].count, p.tails[t.hash].end = t.count, l.next
+	}
 	p.expected = slices.Clone(p.open)
+	p.read = p.firstWanted()
 	p.reservation.inherited = l.next + int64(l.reserved) // the end of what the earlier owner had reserved
 	return p
+}
+
+// firstWanted returns the lowest offset that a new owner has yet to fetch. Tails have a reader of their own.
+func (p *partition) firstWanted() int64 {
+	if len(p.expected) > 0 {
+		return p.expected[0].offset
+	}
+	return p.next
 }
 
 // skipTo notes that there are no more records below offset. Compaction or retention has deleted those that were expected.
@@ -94,7 +124,7 @@ func (p *partition) skipTo(offset int64) {
 	p.read = max(p.read, offset)
 }
 
-// add buffers the next record, unless the ledger has it as settled. It returns nil then.
+// add buffers the next record, unless the ledger has it as settled. It returns nil then, and for one in a tail.
 func (p *partition) add(raw *kgo.Record, key string, now time.Time) *entry {
 	p.skipTo(raw.Offset)
 	p.read = raw.Offset + 1
@@ -114,6 +144,10 @@ func (p *partition) add(raw *kgo.Record, key string, now time.Time) *entry {
 	}
 	e.raw = raw
 	e.key = key
+	if t := p.tailOf(e); t != nil && e.offset < p.next { // its key was folded while it was expected
+		p.joinTail(t, e)
+		return nil
+	}
 	if p.kind != appTopic { // a copy
 		e.delay, e.due = dueTime(raw, now)
 	}
@@ -141,7 +175,7 @@ func (p *partition) putBack(e *entry) {
 		p.minDelay = e.delay
 	}
 	if at > 0 && p.waiting[at-1].offset > e.offset { // a newly fetched record goes to the end, without a search
-		at, _ = slices.BinarySearchFunc(p.waiting, e, func(a, b *entry) int { return cmp.Compare(a.offset, b.offset) })
+		at, _ = slices.BinarySearchFunc(p.waiting, e, byOffset)
 	}
 	p.waiting = slices.Insert(p.waiting, at, e)
 	p.bytes += e.size()
@@ -196,24 +230,37 @@ func (p *partition) claim(n, room int, choose func(*entry) choice) (claimed []*e
 	if len(p.waiting) == 0 {
 		return nil
 	}
+	if len(p.tails) > 0 {
+		room -= room / 16 // so that a tail can always reopen a record
+	}
 	used, previous := p.ledgerSize() // previous is the offset of the last record that used includes
 	claimed = make([]*entry, 0, min(n, len(p.waiting)))
 	var skipped []*entry
 	afterLastClaimed := 0 // p.waiting[:afterLastClaimed] has exactly the records in claimed and skipped
+	hasSkipped, isAtEnd := false, true
 	for i, e := range p.waiting {
 		if len(claimed) == n {
+			hasSkipped = false // they have not kept it from anything
 			break
+		}
+		if p.tailOf(e) != nil { // it takes no room
+			continue
 		}
 		if e.offset >= p.next { // it is not in the ledger yet
 			used += e.maxSize(previous)
 			previous = e.offset
 			if used > room {
+				isAtEnd = false
 				break
 			}
 		}
-		if c := choose(e); c == stop {
+		c := choose(e)
+		if c == stop {
+			hasSkipped = false
 			break
-		} else if c == take {
+		}
+		hasSkipped = hasSkipped || c == skip
+		if c == take {
 			skipped = append(skipped, p.waiting[afterLastClaimed:i]...)
 			claimed = append(claimed, e)
 			afterLastClaimed = i + 1
@@ -222,24 +269,41 @@ func (p *partition) claim(n, room int, choose func(*entry) choice) (claimed []*e
 			p.changed = true
 		}
 	}
+	p.isCrowded = p.isCrowded || hasSkipped && (!isAtEnd || p.isBufferFull)
 	// Skipped records become open too, or the ledger would show them as settled.
 	for _, e := range p.waiting[:afterLastClaimed] {
 		if e.offset >= p.next {
-			p.open = append(p.open, e)
-			p.next = e.offset + 1
+			p.enter(e)
 		}
+	}
+	if len(p.tails) > 0 {
+		skipped = slices.DeleteFunc(skipped, func(e *entry) bool { return e.settled })
 	}
 	// Drop the claimed records, and keep the skipped ones at the front. After the cut, just as many cleared places are
 	// left as there are skipped records.
 	clear(p.waiting[:afterLastClaimed])
-	p.waiting = p.waiting[len(claimed):]
+	p.waiting = p.waiting[afterLastClaimed-len(skipped):]
 	copy(p.waiting, skipped)
 	return claimed
+}
+
+// enter moves the ledger's end past e, which becomes open or joins its tail.
+func (p *partition) enter(e *entry) {
+	if t := p.tailOf(e); t != nil {
+		p.bytes -= e.size()
+		p.joinTail(t, e)
+	} else {
+		p.open = append(p.open, e)
+	}
+	p.next = e.offset + 1
 }
 
 // ledgerSize returns the most bytes that the open records can need, and the offset of the last.
 func (p *partition) ledgerSize() (size int, last int64) {
 	last = p.next
+	if len(p.tails) > 0 {
+		size = (1 + len(p.tails)) * tailSize // one more for their number, and for the gap before the first open record
+	}
 	for _, e := range p.open {
 		if !e.settled {
 			size += e.maxSize(min(last, e.offset)) // min gives the first one no gap before it
@@ -251,9 +315,15 @@ func (p *partition) ledgerSize() (size int, last int64) {
 
 // advance moves the ledger past offsets without a record to deliver, so that the group's lag can reach zero.
 func (p *partition) advance() {
+	first, _ := slices.BinarySearchFunc(p.waiting, p.next, func(e *entry, next int64) int { return cmp.Compare(e.offset, next) })
+	end := first // p.waiting[first:end] join their tails
+	for ; end < len(p.waiting) && p.tailOf(p.waiting[end]) != nil; end++ {
+		p.enter(p.waiting[end])
+	}
+	p.waiting = slices.Delete(p.waiting, first, end)
 	frontier := p.read // the first offset that may still need a claim
-	if len(p.waiting) > 0 {
-		frontier = p.waiting[0].offset
+	if first < len(p.waiting) {
+		frontier = p.waiting[first].offset
 	}
 	if frontier > p.next {
 		p.next = frontier
@@ -269,6 +339,10 @@ func (p *partition) snapshot() ledger {
 		p.lastSnapshot = append(p.lastSnapshot, e.openRecord)
 	}
 	l := ledger{next: p.next, open: p.lastSnapshot}
+	for hash, t := range p.tails {
+		l.tails = append(l.tails, keyTail{hash, t.from(), t.count})
+	}
+	slices.SortFunc(l.tails, func(a, b keyTail) int { return cmp.Compare(a.hash, b.hash) })
 	// Reserve up to the end of the earlier owner's reservation (inherited) or of this member's own (wanted), whichever
 	// is later. That is nothing once p.next has passed both.
 	l.reserved = int(max(p.reservation.inherited, p.reservation.wanted, p.next) - p.next)
@@ -282,6 +356,9 @@ func (p *partition) rewind(offset int64) {
 	p.discard(later)
 	p.open = slices.DeleteFunc(p.open, later)
 	p.expected = nil
+	p.rewindTails(offset)
+	clear(p.parkBelow)
+	p.expiring = min(p.expiring, offset)
 	p.next = min(p.next, offset)
 	p.read = offset
 	p.changed = true

@@ -167,6 +167,7 @@ func (q *backlog) applyLedger(p *partitionLog) {
 	}
 	// Everything below l.next is gone, except the open (unsettled) records that no member is working on.
 	l := q.group.ledger(p.topic, p.partition)
+	p.ledger = l
 	from := int64(0) // the start of the next range that is gone
 	for _, o := range l.open {
 		if o.deliveries > 0 && len(q.members) > 0 {
@@ -193,8 +194,7 @@ type waitingRecord struct {
 func (l logReader) waitingIn(ctx context.Context, logs ...*partitionLog) iter.Seq2[waitingRecord, error] {
 	return func(yield func(waitingRecord, error) bool) {
 		for _, p := range logs {
-			// skip returns the first offset, from its argument on, that is not gone.
-			for at := p.gone.skip(p.from); at < p.to; {
+			for at := p.skipGone(p.from); at < p.to; {
 				page, err := l.fetchPage(ctx, p, at)
 				if err = cmp.Or(err, p.checkNamespace(page.records)); err != nil {
 					yield(waitingRecord{}, err)
@@ -202,16 +202,29 @@ func (l logReader) waitingIn(ctx context.Context, logs ...*partitionLog) iter.Se
 				}
 				for _, r := range page.records {
 					// A record waits if it was there when p was listed, and is not gone.
-					waits := r.Offset < p.to && p.gone.skip(r.Offset) == r.Offset
+					waits := r.Offset < p.to && (p.gone.skip(r.Offset) == r.Offset || p.ledger.inTail(r.Key, r.Offset))
 					if waits && !yield(waitingRecord{Record: r, log: p, gapFrom: at}, nil) {
 						return
 					}
 					at = r.Offset + 1
 				}
-				at = p.gone.skip(page.next)
+				at = p.skipGone(page.next)
 			}
 		}
 	}
+}
+
+// skipGone returns the first offset, from this one on, at which a record may wait.
+func (p *partitionLog) skipGone(offset int64) int64 {
+	if len(p.ledger.tails) > 0 && offset < p.ledger.next {
+		return min(p.gone.skip(offset), max(offset, p.ledger.firstTail()))
+	}
+	return p.gone.skip(offset)
+}
+
+// countOffsets returns about how many records wait, without reading any.
+func (p *partitionLog) countOffsets() int64 {
+	return p.gone.missing(p.offsetRange) + p.ledger.countInTails()
 }
 
 // checkNamespace refuses a retry, hold or parked topic of another namespace of Holdfast, that is, with another prefix.
@@ -237,13 +250,14 @@ const maxExactCount = 1000
 // the offsets of a large one as inexact. The driver's own topics need no reading: it uses no transactions, and what
 // compaction removes there is in the set gone already.
 func (l logReader) countWaiting(ctx context.Context, logs []*partitionLog) (n int, exact bool, err error) {
-	offsets, exact := 0, true
+	offsets, exact, hasTails := 0, true, false
 	for _, p := range logs {
-		waiting := int(p.gone.missing(p.offsetRange)) // the offsets in the range that are not gone
+		waiting := int(p.countOffsets())
+		hasTails = hasTails || len(p.ledger.tails) > 0 // whose few records may be spread over a long log
 		offsets += waiting
 		exact = exact && (waiting == 0 || p.kind != appTopic)
 	}
-	if exact || offsets > maxExactCount {
+	if exact || hasTails || offsets > maxExactCount {
 		return offsets, exact, nil
 	}
 	for _, err := range l.waitingIn(ctx, logs...) {

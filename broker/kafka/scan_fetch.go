@@ -45,6 +45,7 @@ type partitionLog struct {
 	leader int32     // the broker that serves it
 	kind   topicKind // an application's topic, or which of the driver's own
 	gone   offsetSet // records that an operator has removed, or that a group has finished
+	ledger ledger    // of the group, if there is one; the records of its tails wait, although they are in gone
 }
 
 // retryTransient repeats a request that fails with a transient error, as while a partition has no leader, for up to
@@ -153,6 +154,7 @@ type fetchedPage struct {
 	records []*kgo.Record
 	next    int64 // where to go on
 	end     int64 // where the partition's committed records end now
+	start   int64 // where the partition begins now
 }
 
 // fetchPage reads committed records from an offset on, without waiting for new ones. It updates p.leader if that has
@@ -209,7 +211,7 @@ func (l logReader) fetchFromLeader(ctx context.Context, p *partitionLog, offset 
 	if got.Err == nil && noProgress && goesOn {
 		got.Err = kerr.OffsetNotAvailable
 	}
-	return fetchedPage{got.Records, next, got.LastStableOffset}, got.Err
+	return fetchedPage{got.Records, next, got.LastStableOffset, got.LogStartOffset}, got.Err
 }
 
 // readToEnd visits the records from *next to the partition's present end, and moves *next along.

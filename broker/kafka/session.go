@@ -22,6 +22,7 @@ import (
 //	read      session_fetch.go    into its partition's buffer
 //	forward   session_forward.go  a due copy moves to the owner of its source partition
 //	claim     session_claim.go    its ledger counts a delivery
+//	fold      session_tails.go    behind a blocked key, it leaves the memory, and is read again later
 //	commit    session_commit.go   one commit at a time carries all claims and settlements
 //	                              under steady traffic, a delivery is committed before its record arrives
 //	receive   this file           once no other record of its key is open
@@ -60,13 +61,15 @@ type session struct {
 	fetchSizer fetchSizer    // chooses how many bytes a fetch asks for
 	fetchWaits fetchWaits    // chooses how long the broker may keep an empty fetch waiting
 
-	client  *kgo.Client // set by the first Consume, before any goroutine starts
-	member  *groupMember
-	commits *committer
-	watcher *topicWatcher // notices changes of the topics, and deletes finished copies
-	holds   *holdReader   // looks ahead for held copies that an operator has removed
-	notices *notifier
-	copies  *batcher // lets copies share a produce request
+	client    *kgo.Client // set by the first Consume, before any goroutine starts
+	member    *groupMember
+	commits   *committer
+	watcher   *topicWatcher // notices changes of the topics, and deletes finished copies
+	holds     *holdReader   // looks ahead for held copies that an operator has removed
+	tails     *tailReader   // fetches the records of a key again when it is free
+	retention *retentionGuard
+	notices   *notifier
+	copies    *batcher // lets copies share a produce request
 
 	forwarder *forwarder // moves due copies to the members that should run them
 
@@ -87,6 +90,9 @@ type session struct {
 	backlogged    bool // the last claim filled the prefetch, and left many times as many records in the buffers
 	starved       bool // the last claim could not fill the prefetch
 	spreadKeys    bool // claim only a few records of each key, because a few keys would fill the prefetch
+
+	allWaitForKeys bool           // since the last claim, Receive has found only deliveries that wait for a running handler
+	floods         map[string]int // the keys that passFloods limits, each with the number of its deliveries
 
 	deliveries deliverySet          // from their claim until they are acknowledged or given back
 	claimed    []*delivery          // wait for their commit
@@ -115,11 +121,14 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	s := &session{
 		Receipts: lease.NewReceipts(), broker: b, sub: sub, topology: topology, notices: &notifier{listener: sub.Notify},
 		finished: make(chan struct{}), fetchNow: make(signal, 1), copies: newBatcher(b.producer.sendTogether), keys: map[string]*delivery{},
+		floods: map[string]int{},
 	}
 	s.member = &groupMember{session: s}
 	s.commits = newCommitter(s)
 	s.watcher = &topicWatcher{session: s, checkNow: make(signal, 1)}
 	s.holds = &holdReader{s, make(signal, 1)}
+	s.tails = &tailReader{s, make(signal, 1), map[partitionID]*partitionLog{}}
+	s.retention = &retentionGuard{s, make(signal, 1)}
 	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
 	s.selects = b.names.selector(topology.source)
 	s.sub.Queue = topology.canonical().String() // TOPIC/GROUP, or */GROUP for a list or pattern of topics
@@ -232,6 +241,7 @@ func (s *session) nextRunnable() *delivery {
 			// records of each key.
 			holder := s.keys[s.receivable[0].entry.key]
 			s.spreadKeys = s.spreadKeys || holder.state == stateStarted
+			s.allWaitForKeys = s.allWaitForKeys || holder.state == stateStarted
 			s.commits.scheduleForBlocked()
 		}
 		return nil

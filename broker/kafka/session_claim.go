@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -26,12 +27,17 @@ const (
 
 	// slowKeyAfter is how long records may fill the prefetch behind the holder of their key. The holder is then slow.
 	slowKeyAfter = 250 * time.Millisecond
+
+	// floodShare is the most deliveries of a key that has more records than its handler finishes in slowKeyAfter.
+	floodShare = 8
 )
 
 // claim fills the prefetch, and notes whether records were short (starved) or plenty (backlogged). During a backlog,
 // the session fetches less often, and publishes copies in batches. When the backlog ends, it ends both of these waits.
 func (s *session) claim(now time.Time) {
 	s.passSlowKeys(now)
+	s.passFloods(now)
+	s.reopenTails(now)
 	choose := func(p *partition, e *entry) choice { return s.choose(p, e, now) }
 	// Receive may set spreadKeys when all its records wait for their keys. It stays set while some key has too many.
 	if s.spreadKeys && s.freeSlots() > 0 {
@@ -39,6 +45,7 @@ func (s *session) claim(now time.Time) {
 	}
 	s.claimInTurn(choose) // any slots that are left go to records of any key
 	s.starved = s.freeSlots() > 0
+	s.foldStopped(now)
 	wasBacklogged := s.backlogged
 	paused := s.prefetch == 0
 	s.backlogged = !paused && !s.starved && s.hasReadAhead() // the buffers hold many times the prefetch
@@ -100,6 +107,8 @@ func (s *session) claimInTurn(choose func(*partition, *entry) choice) {
 // newDelivery gives a claimed record its slot of the prefetch.
 func (s *session) newDelivery(p *partition, e *entry) *delivery {
 	d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
+	d.claimedAt = s.commits.beganAt
+	d.mustPark = p.parkReason(e)
 	d.topic = cmp.Or(e.home.topic, p.topic) // only a copy has a home, the partition that the failed record came from
 	s.deliveries.add(d)
 	s.prefetchUsed++
@@ -110,7 +119,7 @@ func (s *session) newDelivery(p *partition, e *entry) *delivery {
 // choose decides whether to claim a waiting record now. With skip, later records of the partition may pass it; with
 // stop, they wait too. It schedules another try for a copy that is not due yet.
 func (s *session) choose(p *partition, e *entry, now time.Time) choice {
-	switch holder := s.keys[e.key]; {
+	switch {
 	case p.revoking: // the partition is going to another member
 		return stop
 	case e.due.After(now):
@@ -120,10 +129,22 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 		return stop
 	case !s.runsHere(p, e, now): // the copy is forwarded, or waits until it is known where it should go
 		return skip
-	case holder != nil && holder.slow(now):
+	case s.isBlocked(p, e.key, now):
 		return skip
 	}
+	if open, isFlood := s.floods[e.key]; isFlood {
+		if open >= floodShare {
+			return skip
+		}
+		s.floods[e.key]++
+	}
 	return take
+}
+
+// isBlocked reports whether the records of a key in p wait for a slow one.
+func (s *session) isBlocked(_ *partition, key string, now time.Time) bool {
+	holder := s.keys[key]
+	return holder != nil && holder.slow(now)
 }
 
 // passSlowKeys takes back the records that wait behind a slow one of their key, so that other keys get the prefetch. It
@@ -149,6 +170,40 @@ func (s *session) passSlowKeys(now time.Time) {
 			holder := s.keys[d.entry.key]
 			return d.unreceived() && holder != nil && holder.slow(now)
 		})
+	}
+}
+
+// passFloods is passSlowKeys for a key whose calls are quick, but so many that they fill the prefetch while handlers are
+// idle. Such a key gets only floodShare of the prefetch, until that is too little to keep its handler busy.
+func (s *session) passFloods(now time.Time) {
+	allWait := s.allWaitForKeys
+	s.allWaitForKeys = false
+	if !allWait && len(s.floods) == 0 {
+		return
+	}
+	open := map[string]int{}
+	for _, d := range s.deliveries {
+		open[d.entry.key]++
+	}
+	maps.DeleteFunc(s.floods, func(key string, _ int) bool { return open[key] == 0 })
+	surplus, seen := map[*delivery]bool{}, map[string]int{}
+	for _, d := range slices.Concat(s.receivable, s.claimed) {
+		key := d.entry.key
+		if allWait && key != "" && open[key] > floodShare && now.Sub(d.claimedAt) >= slowKeyAfter {
+			s.floods[key] = 0
+		}
+		if _, isFlood := s.floods[key]; isFlood {
+			if seen[key]++; seen[key] > floodShare {
+				surplus[d] = true
+				open[key]--
+			}
+		}
+	}
+	for key := range s.floods {
+		s.floods[key] = open[key]
+	}
+	if len(surplus) > 0 {
+		s.recall(func(d *delivery) bool { return surplus[d] })
 	}
 }
 
@@ -282,7 +337,7 @@ func (s *session) AllowReservations() {
 func (s *session) reserve(now time.Time) {
 	r := &s.reserver
 	free := s.freeSlots()
-	behind := func(p *partition) bool { return p.kind == appTopic && len(p.waiting) > 0 }
+	behind := func(p *partition) bool { return p.kind == appTopic && len(p.waiting)+len(p.tails) > 0 }
 	steady := r.allowed && free > 0 && r.arrivals.value(now) >= minArrivals
 	r.active = steady && !slices.ContainsFunc(s.assigned.partitions, behind)
 	if !r.active {

@@ -61,6 +61,7 @@ type committer struct {
 	startsChecked bool                  // pendingStarts is up to date
 
 	begun, confirmed int           // commits are numbered: the last that has begun, and the last that was confirmed
+	beganAt          time.Time     // of the last that has begun
 	over             chan struct{} // closed when no more will be made
 
 	wake   signal        // each time it is raised, the loop claims records and commits what has changed
@@ -319,6 +320,7 @@ func (c *committer) begin() (commitRound, error) {
 	// once a third of it has passed.
 	c.wakeBy(now.Add(s.broker.conf.SessionTimeout / 4))
 	c.begun++
+	c.beganAt = now
 	s.claim(now)
 	for _, p := range s.assigned.partitions {
 		p.advance() // past offsets that have no record to deliver

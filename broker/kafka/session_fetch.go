@@ -52,6 +52,7 @@ func (s *session) fetchLoop() {
 				s.onFetchError(f)
 			}
 		})
+		s.seekPastSettled(fetches)
 		s.limitFetches()
 		s.client.AllowRebalance()
 		s.awaitDemand()
@@ -196,7 +197,8 @@ func (s *session) throttle() {
 		}
 		staysPaused := p.paused && p.bytes > limit/2 // resume only when half of the buffer is free
 		sourceIsFull := full && p.kind == appTopic
-		s.setPaused(p, p.bytes > limit || staysPaused || sourceIsFull)
+		p.isBufferFull = p.bytes > limit || staysPaused
+		s.setPaused(p, p.isBufferFull || sourceIsFull)
 	}
 }
 
@@ -244,16 +246,34 @@ type fetchSizer struct {
 	// The bytes of all batches as fetched and in memory, and of the largest as fetched. Each call of limits lowers these
 	// by a quarter, so that recent batches count most.
 	compressed, memory, largestBatch int
+
+	stored map[string]storedRecords // by topic
+}
+
+// storedRecords is how many records were fetched, and the bytes that they take in the log.
+type storedRecords struct{ count, bytes int }
+
+// storedSize returns the average bytes that a record of the topic takes in the log, or 0 if none was fetched yet.
+func (f *fetchSizer) storedSize(topic string) float64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return float64(f.stored[topic].bytes) / float64(max(f.stored[topic].count, 1))
 }
 
 // OnFetchBatchRead implements [kgo.HookFetchBatchRead].
-func (f *fetchSizer) OnFetchBatchRead(node kgo.BrokerMetadata, _ string, _ int32, batch kgo.FetchBatchMetrics) {
+func (f *fetchSizer) OnFetchBatchRead(node kgo.BrokerMetadata, topic string, _ int32, batch kgo.FetchBatchMetrics) {
 	const batchHeader = 61 // the bytes of a record batch before its records
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.nodes == nil {
-		f.nodes = map[int32]bool{}
+		f.nodes, f.stored = map[int32]bool{}, map[string]storedRecords{}
 	}
+	const recentRecords = 10_000 // older ones count less and less
+	stored := f.stored[topic]
+	if stored.count > recentRecords {
+		stored = storedRecords{stored.count / 2, stored.bytes / 2}
+	}
+	f.stored[topic] = storedRecords{stored.count + batch.NumRecords, stored.bytes + batchHeader + batch.CompressedBytes}
 	f.nodes[node.NodeID] = true
 	f.compressed += batchHeader + batch.CompressedBytes
 	f.memory += batchHeader + batch.UncompressedBytes + batch.NumRecords*entryOverhead

@@ -137,6 +137,8 @@ func (s *session) join() error {
 	s.goroutines.Go(s.watcher.run)   // checks the topics, and deletes finished copies
 	s.goroutines.Go(s.holds.run)     // notices held copies that an operator has removed
 	s.goroutines.Go(s.forwarder.run) // moves due copies to the members that should run them
+	s.goroutines.Go(s.tails.run)
+	s.goroutines.Go(s.retention.run)
 	// This one reports the outcomes of replayed messages.
 	s.goroutines.Go(func() { s.SendUntil(s.Done(), s.broker.sendReceipts) })
 	s.goroutines.Go(func() {
@@ -285,7 +287,7 @@ func (m *groupMember) addPartition(topic *consumedTopic, commit kmsg.OffsetFetch
 	return nil
 }
 
-// fetchOffsets makes the client start each new partition at the lowest unsettled offset of its ledger (p.read).
+// fetchOffsets makes the client start each new partition at the first open record of its ledger (p.read).
 func (m *groupMember) fetchOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 	s := m.session
 	s.mu.Lock()

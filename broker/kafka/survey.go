@@ -425,9 +425,11 @@ func (s *queueSurvey) examineRetention(ctx context.Context, topic string, logs [
 		}
 		// Estimate the backlog from the average size of a record. Without sizes it is 0, and no risk is reported.
 		bytesPerOffset := sizes[p.partition] / max(p.to-p.from, 1)
-		// p.gone has the offsets that are finished or removed and, if the group has members, those that are delivered
-		// but unsettled. Those that are missing from it still wait.
-		waitingOffsets := p.gone.missing(p.offsetRange)
+		// A tail is as near to its end as its oldest record, however few records it has.
+		waitingOffsets := p.countOffsets()
+		if len(p.ledger.tails) > 0 {
+			waitingOffsets = p.to - p.ledger.firstTail()
+		}
 		if lag := bytesPerOffset * waitingOffsets; lag > keeps.bytes/4*3 {
 			s.Risks = append(s.Risks, fmt.Sprintf("about %d bytes wait in %s, and retention.bytes is %d", lag, name, keeps.bytes))
 		}

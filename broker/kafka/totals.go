@@ -35,7 +35,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	return totals, err
 }
 
-func (l ledger) countSettled() int64 { return l.next - int64(len(l.open)) }
+func (l ledger) countSettled() int64 { return l.next - int64(len(l.open)) - l.countInTails() }
 
 // addPartitions adds each partition's backlog to totals, and sums them up in totals.Ready.
 func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *backlog) error {
@@ -67,7 +67,7 @@ func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *
 // transactions.
 func (l logReader) estimateWaiting(ctx context.Context, p *partitionLog) (int64, error) {
 	const maxRead = 100
-	if offsets := p.gone.missing(p.offsetRange); offsets > maxRead {
+	if offsets := p.countOffsets(); offsets > maxRead {
 		return offsets, nil
 	}
 	n, _, err := l.countWaiting(ctx, []*partitionLog{p})
@@ -82,14 +82,12 @@ func (q *backlog) describePartition(p *partitionLog, waiting int64) optional.Par
 		return out
 	}
 	l := q.group.ledger(p.topic, p.partition)
-	first := l.next
 	for _, o := range l.open {
-		first = min(first, o.offset)
 		if o.deliveries > 0 && len(q.members) > 0 {
 			out.Backlog++
 		}
 	}
-	out.Offset = optional.Counted(max(first, p.from))
+	out.Offset = optional.Counted(max(l.lowest(), p.from))
 	out.Finished = optional.Counted(l.countSettled())
 	return out
 }

@@ -14,6 +14,10 @@ import (
 // Admit decides what becomes of a delivery before the handler sees it. Its action is [Run] or [Settle].
 func Admit(p *Policy, f *Facts) Decision {
 	switch {
+	case f.MustPark:
+		d := Park(f, broker.ReasonLapsExhausted)
+		d.Poison = true // no call has failed, so it says nothing about the service
+		return d
 	case f.Unstamped && f.Crashes > p.Crashes && !f.Unreadable:
 		// Even the delivery that should have parked it has crashed. If that went on, the broker's delivery limit would
 		// drop the message, so replace it with a copy first.

@@ -76,7 +76,7 @@ func (b *Brake) ReviewProbe(p *Policy, f *Facts, d Decision, fingerprint string,
 	b.probeWait = b.waitAfter(p, f, d, now)
 	// One success is enough for an old message, which has failed before, and for any message without BrakeProbesNew.
 	enoughSuccesses := !judgedAsNew || b.newSuccesses >= successesForRelease
-	canHoldInstead := judgedAsNew && f.fitsHold() && !f.Unreadable // an unreadable one is no fault of the service
+	canHoldInstead := judgedAsNew && f.fitsHold() && !f.Unreadable && !f.MustPark // an unreadable one is no fault of the service
 	switch {
 	case d.Fate == broker.FateDone && enoughSuccesses:
 		b.service.ReleaseBrake()

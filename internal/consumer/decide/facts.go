@@ -51,6 +51,7 @@ type Facts struct {
 	Secret     bool   // it contains secrets, so it is discarded where it would be parked
 	Oversize   bool   // the headers are too large for a delayed or held copy
 	Unreadable bool   // no handler may get it, as when the client library could not decode it
+	MustPark   bool   // it cannot wait behind its key any longer
 
 	// Its past. A time is zero if nothing records it.
 	Attempt        int           // this delivery's, from 1
@@ -106,6 +107,7 @@ func NewFacts(m *broker.Message, known *broker.Facts, caps *broker.Capabilities,
 		ID: m.ID, Key: m.OrderingKey, Ordered: caps.Order == broker.OrderKey && m.OrderingKey != "",
 		Attempt: max(m.Attempt, 1), BaseAttempt: 1, Lap: m.Lap, Crashes: known.Crashes,
 		Unstamped: known.Unstamped && caps.Stamp, Oversize: known.Oversize, Unreadable: known.Unreadable != nil,
+		MustPark:     known.MustPark != nil,
 		BrokerCounts: caps.Attempts, CanDelay: caps.Delay, CanHold: caps.Hold, CanStamp: caps.Stamp,
 		ReleaseCounts: !caps.FreeRelease,
 	}

@@ -136,6 +136,8 @@ func (j *job) settleWithoutHandler() {
 		j.err = crashLoopCause(&j.facts)
 	case broker.ReasonMalformed:
 		j.err = j.driverFacts.Unreadable
+	case broker.ReasonLapsExhausted:
+		j.err = j.driverFacts.MustPark
 	}
 	j.awaitRoomToPark()
 	j.settle()

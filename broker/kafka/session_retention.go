@@ -1,0 +1,175 @@
+package kafka
+
+// A copy waits in a topic without limits, but a tail waits in the source, whose retention would delete it. So the session
+// works out which offsets retention may reach soon. It folds none of those, and has the records that wait there parked, in
+// their order: they are delivered with [broker.Facts].MustPark.
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+const (
+	retentionCheckInterval = topicCheckInterval
+
+	// defaultRetention is Kafka's, and is assumed for a topic whose settings this user may not read.
+	defaultRetention = 7 * 24 * time.Hour
+
+	// A record is parked a tenth of its retention early, and at least minRetentionMargin, but never half of it or more.
+	minRetentionMargin = 10 * time.Minute
+
+	// safeShare is how much of retention.bytes may follow a waiting record. Their size is only an estimate.
+	safeShare = 0.5
+)
+
+var errLogEndsEarly = errors.New("kafka: the partition ends before the group's offset")
+
+// retentionGuard keeps partition.expiring up to date while records wait.
+type retentionGuard struct {
+	session  *session
+	checkNow signal
+}
+
+// awaitsCheck reports whether p.expiring is out of date, and then asks for a check, which ends with a commit. The session's
+// lock is held.
+func (g *retentionGuard) awaitsCheck(p *partition, now time.Time) bool {
+	if now.Sub(p.expiringAt) < 2*retentionCheckInterval {
+		return false
+	}
+	p.needsCheck = true
+	g.checkNow.raise()
+	return true
+}
+
+func (g *retentionGuard) run() {
+	s := g.session
+	for {
+		select {
+		case <-g.checkNow:
+		case <-time.After(retentionCheckInterval):
+		case <-s.Done():
+			return
+		}
+		byTopic := map[string][]*partition{}
+		s.mu.Lock()
+		for _, p := range s.assigned.partitions {
+			if p.needsCheck || p.hasBlockedKeys() {
+				byTopic[p.topic] = append(byTopic[p.topic], p)
+			}
+		}
+		s.mu.Unlock()
+		for topic, partitions := range byTopic {
+			g.check(topic, partitions)
+		}
+	}
+}
+
+func (g *retentionGuard) check(topic string, partitions []*partition) {
+	s := g.session
+	logs, expiring, err := g.findExpiring(topic)
+	if err != nil && s.ctx.Err() == nil {
+		s.notices.warn("retention may delete records that wait for their key, because topic %s cannot be checked: %v", topic, err)
+	}
+	for _, p := range partitions {
+		s.mu.Lock()
+		p.needsCheck, p.expiringAt = false, time.Now() // a failed check must not stop the partition
+		waitsFrom := p.firstTail()
+		if int(p.index) < len(expiring) {
+			p.expiring = expiring[p.index]
+			p.releaseExpiring()
+		}
+		s.commits.dueNow()
+		s.mu.Unlock()
+		if int(p.index) < len(logs) && waitsFrom < logs[p.index].from {
+			s.reportDeleted(p.partitionID, waitsFrom, logs[p.index].from)
+		}
+	}
+}
+
+// findExpiring returns the topic's partitions, and for each the offset below which retention may soon delete.
+func (g *retentionGuard) findExpiring(topic string) (logs []*partitionLog, expiring []int64, err error) {
+	s := g.session
+	ctx, cancel := s.broker.cluster.callContext(s.ctx)
+	defer cancel()
+	keeps := retention{age: defaultRetention}
+	if settings, err := s.broker.cluster.topicSettings(ctx, topic); err == nil {
+		keeps = retentionOf(settings)
+	} else if !isDenied(err) {
+		return nil, nil, err
+	}
+	if logs, err = s.broker.logs.list(ctx, topic); err != nil {
+		return nil, nil, err
+	}
+	expiring = make([]int64, len(logs))
+	if size := s.fetchSizer.storedSize(topic); keeps.bytes > 0 && size > 0 {
+		for i, p := range logs {
+			expiring[i] = p.to - int64(safeShare*float64(keeps.bytes)/size)
+		}
+	}
+	if keeps.age <= 0 {
+		return logs, expiring, nil
+	}
+	// Kafka deletes from the start of the log, and stops at the first segment with a record that is young enough.
+	infos, err := s.broker.cluster.locateTopics(ctx, topic)
+	if err != nil {
+		return logs, nil, err
+	}
+	margin := min(max(keeps.age/10, minRetentionMargin), keeps.age/2)
+	firstYoung, err := s.broker.logs.offsetsAt(ctx, infos[0], max(time.Now().Add(margin-keeps.age).UnixMilli(), 0))
+	if err != nil {
+		return logs, nil, classify("list the offsets of topic "+topic, err)
+	}
+	for i, p := range logs {
+		offset := firstYoung[p.partition]
+		if offset < 0 { // none is that young
+			offset = p.to
+		}
+		expiring[i] = max(expiring[i], offset)
+	}
+	return logs, expiring, nil
+}
+
+// firstTail returns the lowest offset of p's tails, or the highest of all offsets.
+func (p *partition) firstTail() int64 {
+	first := int64(math.MaxInt64)
+	for _, t := range p.tails {
+		first = min(first, t.from())
+	}
+	return first
+}
+
+func (p *partition) hasBlockedKeys() bool { return len(p.tails) > 0 }
+
+// releaseExpiring has the expiring records of each key with a tail parked, from its oldest on.
+func (p *partition) releaseExpiring() {
+	for hash, t := range p.tails {
+		if t.from() < p.expiring {
+			p.parkBelow[hash] = p.expiring
+		}
+	}
+	for hash, below := range p.parkBelow {
+		waitsBelow := func(e *entry) bool { return !e.settled && e.offset < below && e.tailHash() == hash }
+		if t := p.tails[hash]; (t == nil || t.from() >= below) && !slices.ContainsFunc(p.open, waitsBelow) {
+			delete(p.parkBelow, hash)
+		}
+	}
+}
+
+// parkReason returns why e must be parked without a call, or nil.
+func (p *partition) parkReason(e *entry) error {
+	if len(p.parkBelow) == 0 || e.offset >= p.parkBelow[e.tailHash()] {
+		return nil
+	}
+	return fmt.Errorf("it has waited behind its key, and the retention of topic %s would have deleted it", p.topic)
+}
+
+// reportDeleted says that the log now begins at start, although records may have waited from an earlier offset on.
+func (s *session) reportDeleted(id partitionID, from, start int64) {
+	s.notices.warn("partition %d of topic %s: %s from %d on were deleted, and the records among them that waited for their key are lost",
+		id.index, id.topic, textfmt.Amount(start-from, "offset"), from)
+}

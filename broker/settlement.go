@@ -74,6 +74,10 @@ type Settlement struct {
 	// itself. A copy then waits for [Settlement.WholeDelay] in the hold queue.
 	NeedsCopy bool
 
+	// InPlace makes no copy for FateDelay, FateHold and a stamped FateRelease. The message itself comes again with
+	// Capture, and before the later ones of its key. It counts only for a delivery with [Facts].KeepsPlace.
+	InPlace bool
+
 	// Reply is published to the message's ReplyTo before a delivery with FateDone is
 	// acknowledged. If the subscription does not allow the address
 	// ([Subscription].ReplyTo), the outcome is [ErrUnsupported]. If nobody waits for the

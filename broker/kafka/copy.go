@@ -40,16 +40,14 @@ func (d *delivery) storeCopy(set broker.Settlement, done func(error)) {
 // no delay. The partitions after that one are for the delays of the backoff schedule (Rungs), in order.
 func (d *delivery) buildCopy(set broker.Settlement) *kgo.Record {
 	s := d.session
-	kind, partition, delay := retryTopic, replayPartition, time.Duration(0)
+	kind, partition := retryTopic, replayPartition
 	switch set.Fate {
 	case broker.FatePark:
 		kind = parkedTopic
 	case broker.FateHold:
 		kind = holdTopic
-		delay = s.sub.Hold
 	case broker.FateDelay:
 		partition = 1 + slices.Index(s.sub.Rungs, set.Delay) // after replayPartition
-		delay = set.Delay
 	}
 	r := readRecord(d.raw, d.partition.kind).withCapture(set.Capture)
 	// A queue of several topics must know to which of them a copy belongs. Add that as r.home, unless r.home or
@@ -57,7 +55,18 @@ func (d *delivery) buildCopy(set broker.Settlement) *kgo.Record {
 	if d.topic != parsePartition(cmp.Or(r.home, r.position)).topic && s.topology.isMultiTopic() {
 		r.home = partitionID{d.topic, partitionByKey}.String()
 	}
-	return r.wrapped(s.topology.own[kind].name, int32(partition), delay)
+	return r.wrapped(s.topology.own[kind].name, int32(partition), s.copyDelay(set))
+}
+
+// copyDelay returns how long a record waits after a settlement.
+func (s *session) copyDelay(set broker.Settlement) time.Duration {
+	switch set.Fate {
+	case broker.FateHold:
+		return s.sub.Hold
+	case broker.FateDelay:
+		return set.Delay
+	}
+	return 0
 }
 
 // storeLargeCopy publishes a copy again that its topic has refused for its size. The source topic's limit may have been

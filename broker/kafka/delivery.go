@@ -46,6 +46,7 @@ type delivery struct {
 	counted   openRecord // its line in the ledger when it was claimed; deliveries includes this one
 	flow      int        // session.flow when it was claimed, which counts the calls of Consume
 	claimedAt time.Time  // about
+	failure   *failure   // its earlier failures, if it has waited in place
 	mustPark  error      // see [broker.Facts]
 
 	// decode sets these before Receive returns the delivery, mostly while the commit that counts it is under way.
@@ -81,7 +82,11 @@ func (set *deliverySet) remove(d *delivery) {
 // decode fills in the message, the failure headers and the counts.
 func (d *delivery) decode() {
 	s := d.session
-	m, c, err := readMessage(d.raw, d.partition.kind, broker.Origin{Exchange: d.topic, Queue: d.recordedQueue()})
+	raw, kind := d.raw, d.partition.kind
+	if d.failure != nil {
+		raw, kind = d.asCopy(), retryTopic
+	}
+	m, c, err := readMessage(raw, kind, broker.Origin{Exchange: d.topic, Queue: d.recordedQueue()})
 	// recordedQueue was only for validating the failure headers. The consumer sees the name that it has subscribed to.
 	m.Origin.Queue = s.sub.Queue
 	if c != nil {
@@ -120,7 +125,10 @@ func (d *delivery) Message() *broker.Message { return d.message }
 
 // Facts implements [broker.Delivery].
 func (d *delivery) Facts() broker.Facts {
-	return broker.Facts{Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr, MustPark: d.mustPark}
+	return broker.Facts{
+		Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr,
+		KeepsPlace: d.keepsPlace(), MustPark: d.mustPark,
+	}
 }
 
 // Lapsed implements [broker.Delivery]. The consumer calls it before it starts work, to ask whether the delivery has
@@ -156,6 +164,8 @@ func (d *delivery) Settle(set broker.Settlement, done func(error)) {
 	switch { // without an error or anything to publish, beginSettlement has already handed done to the next commit
 	case err != nil:
 		done(err)
+	case publish && d.waitsInPlace(set):
+		d.settleInPlace(set, done)
 	case publish && needsCopy(set):
 		d.storeCopy(set, func(err error) { d.afterCopy(err, done) })
 	case publish: // a record from the hold topic needs only its tombstone

@@ -38,6 +38,7 @@ type entry struct {
 	delay   time.Duration // of a copy: how long it waits from when it was written
 	due     time.Time     // zero without a delay
 	settled bool          // it needs no line in the ledger any more, which is also true once it has joined a tail
+	failure *failure      // set once it has failed, and waits in place
 	hash    uint64        // see tailHash
 
 	// The home of a copy is the partition that the failed record came from. A due copy is forwarded to the member that
@@ -51,7 +52,7 @@ func (e *entry) size() int { return recordSize(e.raw) + entryOverhead }
 func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
 
 // mustStayOpen reports whether a tail would lose what is known about e.
-func (e *entry) mustStayOpen() bool { return false }
+func (e *entry) mustStayOpen() bool { return e.failure != nil }
 
 // partition is the ledger of an assigned partition, and the records that wait for a delivery. It does no I/O. The session's
 // lock guards it.
@@ -74,6 +75,8 @@ type partition struct {
 	reservation  reservation  // offsets whose first delivery is committed in advance
 	lastSnapshot []openRecord // reused by snapshot
 
+	blockers map[string]*entry // by key: the records that have failed, and wait in place or run again
+
 	// For tails (session_tails.go), and to keep retention from them (session_retention.go).
 	tails        map[uint64]*tail // by keyHash
 	isBufferFull bool             // by itself, and not because all buffers together are
@@ -93,7 +96,7 @@ type partition struct {
 
 // newPartition takes over from the ledger l of the last commit. Reading starts at its first open record.
 func newPartition(id partitionID, kind topicKind, l ledger) *partition {
-	p := &partition{partitionID: id, kind: kind, next: l.next, changed: true, parkBelow: map[uint64]int64{}}
+	p := &partition{partitionID: id, kind: kind, next: l.next, changed: true, blockers: map[string]*entry{}, parkBelow: map[uint64]int64{}}
 	for _, o := range l.open {
 		p.open = append(p.open, &entry{openRecord: o})
 	}
@@ -194,6 +197,7 @@ func (p *partition) discard(gone func(*entry) bool) {
 
 // settle marks e as finished. The next snapshot drops it from the ledger.
 func (p *partition) settle(e *entry) {
+	p.unblock(e)
 	e.settled = true
 	e.raw = nil
 	p.changed = true
@@ -216,6 +220,8 @@ func (p *partition) whenDue(e *entry, now time.Time) choice {
 		return stop
 	case !e.due.After(now):
 		return take
+	case e.failure != nil: // it waits in place, among records that have no delay
+		return skip
 	case e.delay > p.minDelay:
 		// A partition normally has copies of one delay, which fall due in order. But the retry schedule may have
 		// changed, or another member may have forwarded a due copy here.

@@ -217,7 +217,8 @@ func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
 	}
 	// Report that a held record is back, but only at its first delivery. The id is in its failure headers (capture).
 	isRedelivery := d.counted.delivered
-	if d.partition.kind == holdTopic && d.capture != nil && !isRedelivery {
+	wasHeldInPlace := d.failure != nil && d.failure.isHeld
+	if d.capture != nil && (wasHeldInPlace || d.partition.kind == holdTopic && !isRedelivery) {
 		s.notices.notify(broker.NoticeReturned, d.capture.ID)
 	}
 	return d, nil

@@ -108,6 +108,7 @@ func (s *session) claimInTurn(choose func(*partition, *entry) choice) {
 func (s *session) newDelivery(p *partition, e *entry) *delivery {
 	d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
 	d.claimedAt = s.commits.beganAt
+	d.failure = e.failure
 	d.mustPark = p.parkReason(e)
 	d.topic = cmp.Or(e.home.topic, p.topic) // only a copy has a home, the partition that the failed record came from
 	s.deliveries.add(d)
@@ -129,7 +130,7 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 		return stop
 	case !s.runsHere(p, e, now): // the copy is forwarded, or waits until it is known where it should go
 		return skip
-	case s.isBlocked(p, e.key, now):
+	case s.isBlocked(p, e, now):
 		return skip
 	}
 	if open, isFlood := s.floods[e.key]; isFlood {
@@ -141,10 +142,18 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 	return take
 }
 
-// isBlocked reports whether the records of a key in p wait for a slow one.
-func (s *session) isBlocked(_ *partition, key string, now time.Time) bool {
-	holder := s.keys[key]
+// isBlocked reports whether e must wait for another record of its key that is slow, or has failed.
+func (s *session) isBlocked(p *partition, e *entry, now time.Time) bool {
+	if blocker := p.blockers[e.key]; blocker != nil && blocker != e {
+		return true
+	}
+	holder := s.keys[e.key]
 	return holder != nil && holder.slow(now)
+}
+
+// isKeyBlocked reports whether a record of e's key is slow, or has failed.
+func (s *session) isKeyBlocked(p *partition, e *entry, now time.Time) bool {
+	return e.failure != nil || s.isBlocked(p, e, now)
 }
 
 // passSlowKeys takes back the records that wait behind a slow one of their key, so that other keys get the prefetch. It
@@ -440,7 +449,7 @@ func (d *delivery) mayLinger() bool {
 	reserving := s.reserver.active && s.prefetch > 0 // the prefetch is 0 while the session is paused
 	// That is harmless once, but crashes add up. So exclude a record that may have one counted already: a redelivery,
 	// or the copy of a failed record.
-	isFirstDelivery := d.counted.deliveries == 1 && d.partition.kind == appTopic
+	isFirstDelivery := d.counted.deliveries == 1 && d.partition.kind == appTopic && d.failure == nil
 	// A consumer with StrictOrder starts the next record of the key only after this commit.
 	return reserving && isFirstDelivery && !s.sub.StrictOrder
 }

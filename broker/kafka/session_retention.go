@@ -1,7 +1,7 @@
 package kafka
 
-// A copy waits in a topic without limits, but a tail waits in the source, whose retention would delete it. So the session
-// works out which offsets retention may reach soon. It folds none of those, and has the records that wait there parked, in
+// A copy waits in a topic without limits, but tails and failed records with a key wait in the source, whose
+// retention would delete them. So the session works out which offsets retention may reach soon. It folds none of those, and has the records that wait there parked, in
 // their order: they are delivered with [broker.Facts].MustPark.
 
 import (
@@ -22,6 +22,9 @@ const (
 
 	// A record is parked a tenth of its retention early, and at least minRetentionMargin, but never half of it or more.
 	minRetentionMargin = 10 * time.Minute
+
+	// shortRetry is longer than the delays of the default backoff.
+	shortRetry = 2 * time.Minute
 
 	// safeShare is how much of retention.bytes may follow a waiting record. Their size is only an estimate.
 	safeShare = 0.5
@@ -81,7 +84,7 @@ func (g *retentionGuard) check(topic string, partitions []*partition) {
 		waitsFrom := p.firstTail()
 		if int(p.index) < len(expiring) {
 			p.expiring = expiring[p.index]
-			p.releaseExpiring()
+			p.releaseExpiring(time.Now())
 		}
 		s.commits.dueNow()
 		s.mu.Unlock()
@@ -143,13 +146,23 @@ func (p *partition) firstTail() int64 {
 	return first
 }
 
-func (p *partition) hasBlockedKeys() bool { return len(p.tails) > 0 }
+func (p *partition) hasBlockedKeys() bool { return len(p.tails)+len(p.blockers) > 0 }
 
-// releaseExpiring has the expiring records of each key with a tail parked, from its oldest on.
-func (p *partition) releaseExpiring() {
+// releaseExpiring has the expiring records of each blocked key parked, from its oldest on. A short retry is spared,
+// since a group that starts at the beginning of its topic has only expiring records at first.
+func (p *partition) releaseExpiring(now time.Time) {
 	for hash, t := range p.tails {
 		if t.from() < p.expiring {
 			p.parkBelow[hash] = p.expiring
+		}
+	}
+	for _, e := range p.blockers {
+		waitsLong := e.failure.isHeld || e.due.Sub(now) > shortRetry
+		if e.offset < p.expiring && waitsLong {
+			p.parkBelow[e.tailHash()] = p.expiring
+		}
+		if p.parkReason(e) != nil {
+			e.due = now
 		}
 	}
 	for hash, below := range p.parkBelow {
@@ -165,7 +178,7 @@ func (p *partition) parkReason(e *entry) error {
 	if len(p.parkBelow) == 0 || e.offset >= p.parkBelow[e.tailHash()] {
 		return nil
 	}
-	return fmt.Errorf("it has waited behind its key, and the retention of topic %s would have deleted it", p.topic)
+	return fmt.Errorf("its key was blocked for so long that the retention of topic %s would have deleted it", p.topic)
 }
 
 // reportDeleted says that the log now begins at start, although records may have waited from an earlier offset on.

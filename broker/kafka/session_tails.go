@@ -141,7 +141,7 @@ const (
 // fold turns the largest backlogs into tails, and reports whether there was any. It takes all keys that are blocked, and
 // busy ones until half of the records are gone. It counts only the records that the ledger could list, because in a full
 // buffer every key has many.
-func (p *partition) fold(room int, use func(key string) keyUse) (folded bool) {
+func (p *partition) fold(room int, use func(*entry) keyUse) (folded bool) {
 	type backlog struct {
 		hash  uint64
 		from  int64
@@ -156,7 +156,7 @@ func (p *partition) fold(room int, use func(key string) keyUse) (folded bool) {
 		}
 		b := byHash[e.tailHash()]
 		if b == nil {
-			b = &backlog{hash: e.hash, use: use(e.key)}
+			b = &backlog{hash: e.hash, use: use(e)}
 			byHash[e.hash] = b
 		}
 		if e.mustStayOpen() || e.offset < p.expiring {
@@ -323,16 +323,16 @@ func (s *session) foldStopped(now time.Time) {
 }
 
 // keyUses returns a function that says why the waiting records of one of p's keys are not claimed.
-func (s *session) keyUses(p *partition, now time.Time) func(key string) keyUse {
+func (s *session) keyUses(p *partition, now time.Time) func(*entry) keyUse {
 	claimed := map[string]bool{}
 	for _, d := range s.deliveries {
 		claimed[d.entry.key] = true
 	}
-	return func(key string) keyUse {
+	return func(e *entry) keyUse {
 		switch {
-		case s.isBlocked(p, key, now):
+		case s.isKeyBlocked(p, e, now):
 			return keyBlocked
-		case claimed[key]:
+		case claimed[e.key]:
 			return keyBusy
 		}
 		return keyIdle
@@ -342,7 +342,7 @@ func (s *session) keyUses(p *partition, now time.Time) func(key string) keyUse {
 // reopenTails is [partition.reopen] for all partitions.
 func (s *session) reopenTails(now time.Time) {
 	for _, p := range s.assigned.partitions {
-		if p.reopen(ledgerRoom(s.commits.metadataLimit), func(e *entry) bool { return s.isBlocked(p, e.key, now) }) {
+		if p.reopen(ledgerRoom(s.commits.metadataLimit), func(e *entry) bool { return s.isKeyBlocked(p, e, now) }) {
 			s.tails.wake.raise()
 		}
 	}

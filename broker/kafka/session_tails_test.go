@@ -105,8 +105,8 @@ func (m *tailModel) claim() {
 	}
 	m.claimed = append(m.claimed, claimed...)
 	if m.p.isCrowded {
-		m.p.fold(room, func(key string) keyUse {
-			if m.holds(key) {
+		m.p.fold(room, func(e *entry) keyUse {
+			if m.holds(e.key) {
 				return keyUse(1 + m.random.IntN(2))
 			}
 			return keyIdle

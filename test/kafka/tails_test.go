@@ -82,7 +82,7 @@ func TestTails_let_other_keys_pass_through_deploys(t *testing.T) {
 				const stuck = 4000
 				bodies := interleaved(keys, stuck/keys)
 				var done effects
-				conf := holdfast.ConsumerConfig{StrictOrder: true, Concurrency: 4, Prefetch: 500, Policy: ladder(time.Hour), Handler: done.after(failing("stuck", errFail))}
+				conf := holdfast.ConsumerConfig{Concurrency: 4, Policy: ladder(time.Hour), Handler: done.after(failing("stuck", errFail))}
 				for part := range slices.Chunk(bodies, stuck) {
 					s.publish(part...)
 					want := s.count(holdfast.EventDone) + stuck/2
@@ -138,7 +138,7 @@ func TestTails_spare_a_new_owner_the_log_behind_them(t *testing.T) {
 			s.produce(&kgo.Record{Key: []byte("stuck"), Value: fmt.Appendf(nil, "stuck-%d %s", i, body)})
 		}
 		s.publish("free-0")
-		conf := holdfast.ConsumerConfig{StrictOrder: true, Policy: ladder(time.Hour), Handler: failing("stuck", errFail)}
+		conf := holdfast.ConsumerConfig{Policy: ladder(time.Hour), Handler: failing("stuck", errFail)}
 		stop := s.start(conf)
 		s.await(holdfast.EventDone, 1)
 		stop()
@@ -158,7 +158,7 @@ func (s *scene) blockKey() (stuck []string) {
 	s.Helper()
 	bodies := interleaved(1, 2000)
 	s.publish(bodies...)
-	stop := s.start(holdfast.ConsumerConfig{StrictOrder: true, Policy: ladder(time.Hour), Handler: failing("stuck", errFail)})
+	stop := s.start(holdfast.ConsumerConfig{Policy: ladder(time.Hour), Handler: failing("stuck", errFail)})
 	s.await(holdfast.EventDone, 2000)
 	stop()
 	return slices.DeleteFunc(bodies, func(body string) bool { return strings.HasPrefix(body, "free") })

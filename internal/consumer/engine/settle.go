@@ -38,7 +38,7 @@ func (j *job) settle() {
 		j.keep(j.settleStart) // schedules the next attempt
 		return
 	}
-	settlement := broker.Settlement{Fate: j.decision.Fate}
+	settlement := broker.Settlement{Fate: j.decision.Fate, InPlace: j.driverFacts.KeepsPlace}
 	now := time.Now()
 	switch settlement.Fate {
 	case broker.FateDone:

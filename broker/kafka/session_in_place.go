@@ -1,0 +1,82 @@
+package kafka
+
+// A copy in the retry or hold topic would let the later records of its key overtake it. So a failed record with a key
+// waits in place instead: it goes back into its partition's buffer until it is due, stays open in the ledger, and blocks
+// its key until it is done, discarded or parked. Meanwhile it takes no slot of the prefetch, and counts no delivery, so a
+// crash is not blamed on it. The next owner reads it before the rest of its key, so the order needs no further state.
+
+import (
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// failure is what a copy would say about a record that waits in place. It is never changed, so deliveries can share it.
+type failure struct {
+	capture *broker.Capture
+	isHeld  bool
+}
+
+// keepsPlace reports whether the record waits in place if it fails. A key that only names the kind of event does not
+// count, because one bad record would then stop all events of that kind.
+func (d *delivery) keepsPlace() bool {
+	key := d.entry.key
+	if d.partition.kind != appTopic || key == "" || d.session.sub.StrictOrder {
+		return false
+	}
+	_, hasOrderingKey := lastHeader(d.raw.Headers, broker.HeaderOrderingKey)
+	namesKind := key == d.message.Type || strings.HasPrefix(key, d.topic+".")
+	return hasOrderingKey || !namesKind
+}
+
+// waitsInPlace reports whether a settlement that would publish a copy keeps the record in place instead.
+func (d *delivery) waitsInPlace(set broker.Settlement) bool {
+	return set.InPlace && set.Capture != nil && needsCopy(set) && set.Fate != broker.FatePark && d.keepsPlace()
+}
+
+// asCopy returns the record as a copy of it would be, so that a handler sees no difference.
+func (d *delivery) asCopy() *kgo.Record {
+	return readRecord(d.raw, appTopic).withCapture(d.failure.capture).wrapped(d.topic, replayPartition, 0)
+}
+
+// settleInPlace puts the record back until its wait is over. The next commit calls done.
+func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
+	s := d.session
+	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
+	due := time.Now().Add(s.copyDelay(set))
+	s.mu.Lock()
+	isOurs := d.state == stateCopying
+	if isOurs {
+		s.recall(func(other *delivery) bool {
+			return other == d || other.unreceived() && other.follows(d) && other.entry.key == d.entry.key
+		})
+		d.state = stateSettled // not stateRecalled, as recall left it: a second Settle must get ErrSettled
+		d.entry.deliveries = 0 // as for a new copy: its failure headers have the crashes that still count
+		d.partition.block(d.entry, f, due)
+		s.commits.afterCommit(commitWaiter{done: done})
+	} else {
+		s.settling--
+		s.broadcast()
+	}
+	s.mu.Unlock()
+	if !isOurs {
+		const copied = false
+		done(errTakenBack(copied))
+	}
+}
+
+// block makes e wait until due, and the later records of its key until e is settled.
+func (p *partition) block(e *entry, f *failure, due time.Time) {
+	e.failure, e.due = f, due
+	p.blockers[e.key] = e
+}
+
+// unblock frees e's key, if e has blocked it.
+func (p *partition) unblock(e *entry) {
+	if e.failure != nil && p.blockers[e.key] == e {
+		delete(p.blockers, e.key)
+	}
+}

@@ -1,0 +1,89 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+func TestInPlace_a_retry_is_not_overtaken(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		bodies := interleaved(3, 40)
+		s.publish(bodies...)
+		var done effects
+		s.start(holdfast.ConsumerConfig{Concurrency: 4, Policy: ladder(20*time.Millisecond, 20*time.Millisecond), Handler: done.after(func(_ context.Context, m *holdfast.Message) error {
+			if strings.HasSuffix(string(m.Body), "2") && m.Attempt < 3 {
+				return errFail
+			}
+			return nil
+		})})
+		s.awaitCommit(int64(len(bodies)))
+		done.wantOnceAndInOrder(s, bodies)
+	})
+}
+
+func TestInPlace_parking_releases_the_key(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		s.publish("a-bad", "a-good")
+		s.start(holdfast.ConsumerConfig{Policy: ladder(20 * time.Millisecond), Handler: failing("a-bad", errFail)})
+		s.wantBodies("a-bad", "a-bad", "a-good")
+		if parked := s.parked(); len(parked) != 1 || parked[0].Capture.Failures != 2 {
+			s.Errorf("parked: %+v", parked)
+		}
+	})
+}
+
+func TestInPlace_is_not_for_a_key_that_names_a_kind_of_event(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		header := func(name, value string) []kgo.RecordHeader {
+			return []kgo.RecordHeader{{Key: name, Value: []byte(value)}}
+		}
+		for name, r := range map[string]kgo.Record{
+			"type":     {Key: []byte("placed"), Headers: header("message-type", "placed")},
+			"topic":    {Key: []byte(s.topic + ".placed")},
+			"explicit": {Key: []byte(s.topic + ".7"), Headers: header(broker.HeaderOrderingKey, s.topic+".7")},
+		} {
+			bad, good := r, r
+			bad.Value, good.Value = []byte("bad "+name), []byte("good "+name)
+			s.produce(&bad, &good)
+		}
+		s.publish("last")
+		s.start(holdfast.ConsumerConfig{Policy: ladder(time.Hour), Handler: failing("bad", errFail)})
+		s.await(holdfast.EventDone, 3)
+		s.await(holdfast.EventDelayed, 3)
+		if got := s.bodies(); len(got) != 6 || slices.Contains(got, "good explicit") {
+			s.Errorf("handled %q", got)
+		}
+	})
+}
+
+func TestInPlace_a_backlog_is_parked_in_order_before_retention_deletes_it(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		bodies := interleaved(1, 2000)
+		s.publish(bodies...)
+		s.start(holdfast.ConsumerConfig{Policy: ladder(time.Hour), Handler: failing("stuck", errFail)})
+		s.await(holdfast.EventDone, 2000)
+
+		// Kafka keeps the newest segment whatever its size, so it deletes nothing here.
+		_, err := s.cluster.admin.AlterTopicConfigs(s.Context(), []kadm.AlterConfig{{Name: "retention.bytes", Value: new("1")}}, s.topic)
+		must(s, err)
+		s.awaitCommit(4000)
+
+		var parked effects
+		for _, m := range s.parked() {
+			parked.add(string(m.Message.Body))
+			if !strings.Contains(m.Capture.Error, "retention") {
+				s.Fatalf("%s is parked with %q", m.Message.Body, m.Capture.Error)
+			}
+		}
+		parked.wantOnceAndInOrder(s, slices.DeleteFunc(bodies, func(body string) bool { return strings.HasPrefix(body, "free") }))
+	})
+}

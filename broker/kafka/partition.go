@@ -38,8 +38,14 @@ type entry struct {
 	delay   time.Duration // of a copy: how long it waits from when it was written
 	due     time.Time     // zero without a delay
 	settled bool          // it needs no line in the ledger any more, which is also true once it has joined a tail
-	failure *failure      // set once it has failed, and waits in place
 	hash    uint64        // see tailHash
+
+	// For a record that has failed, and waits in place (session_in_place.go, notes.go).
+	failure        *failure
+	notedAt        time.Time
+	notes          []note // of an earlier owner, and the answers to those
+	isInherited    bool   // an earlier owner has delivered it, and its notes are not applied yet
+	isParkedByHand bool
 
 	// The home of a copy is the partition that the failed record came from. A due copy is forwarded to the member that
 	// has that partition, so that it does not run at the same time as another record of its key.
@@ -52,7 +58,7 @@ func (e *entry) size() int { return recordSize(e.raw) + entryOverhead }
 func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
 
 // mustStayOpen reports whether a tail would lose what is known about e.
-func (e *entry) mustStayOpen() bool { return e.failure != nil }
+func (e *entry) mustStayOpen() bool { return e.failure != nil || e.isInherited }
 
 // partition is the ledger of an assigned partition, and the records that wait for a delivery. It does no I/O. The session's
 // lock guards it.
@@ -75,7 +81,9 @@ type partition struct {
 	reservation  reservation  // offsets whose first delivery is committed in advance
 	lastSnapshot []openRecord // reused by snapshot
 
-	blockers map[string]*entry // by key: the records that have failed, and wait in place or run again
+	blockers        map[string]*entry // by key: the records that have failed, and wait in place or run again
+	needsNotesSince time.Time         // the timestamp of the first record that waits for an earlier owner's notes
+	hasNotes        bool
 
 	// For tails (session_tails.go), and to keep retention from them (session_retention.go).
 	tails        map[uint64]*tail // by keyHash
@@ -98,7 +106,7 @@ type partition struct {
 func newPartition(id partitionID, kind topicKind, l ledger) *partition {
 	p := &partition{partitionID: id, kind: kind, next: l.next, changed: true, blockers: map[string]*entry{}, parkBelow: map[uint64]int64{}}
 	for _, o := range l.open {
-		p.open = append(p.open, &entry{openRecord: o})
+		p.open = append(p.open, &entry{openRecord: o, isInherited: o.delivered && kind == appTopic})
 	}
 	for _, t := range l.tails {
 		p.beginTail(t.hash, t.from)

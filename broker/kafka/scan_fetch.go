@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -110,7 +111,16 @@ func (l logReader) offsetsAt(ctx context.Context, info topicInfo, timestamp int6
 
 // highWatermarks returns where the partitions of a topic really end. Unlike list, it includes the records of open
 // transactions, and all that were written after them.
-func (l logReader) highWatermarks(ctx context.Context, topic string) (ends map[int32]int64, err error) {
+func (l logReader) highWatermarks(ctx context.Context, topic string) (map[int32]int64, error) {
+	return l.uncommittedOffsets(ctx, topic, latestOffset)
+}
+
+// offsetsSince returns, by partition, the first offset whose record is not older than since, or -1.
+func (l logReader) offsetsSince(ctx context.Context, topic string, since time.Time) (map[int32]int64, error) {
+	return l.uncommittedOffsets(ctx, topic, max(since.UnixMilli(), 0))
+}
+
+func (l logReader) uncommittedOffsets(ctx context.Context, topic string, timestamp int64) (offsets map[int32]int64, err error) {
 	err = l.cluster.retryTransient(ctx, "list the offsets of topic "+topic, func(ctx context.Context, _ bool) error {
 		infos, err := l.cluster.locateTopics(ctx, topic)
 		if err != nil {
@@ -119,10 +129,10 @@ func (l logReader) highWatermarks(ctx context.Context, topic string) (ends map[i
 		if infos[0].err != nil {
 			return infos[0].err
 		}
-		ends, err = l.listOffsets(ctx, infos[0], latestOffset, isolationUncommitted)
+		offsets, err = l.listOffsets(ctx, infos[0], timestamp, isolationUncommitted)
 		return err
 	})
-	return ends, err
+	return offsets, err
 }
 
 func (l logReader) listOffsets(ctx context.Context, info topicInfo, timestamp int64, isolation int8) (map[int32]int64, error) {

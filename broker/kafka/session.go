@@ -68,6 +68,7 @@ type session struct {
 	holds     *holdReader   // looks ahead for held copies that an operator has removed
 	tails     *tailReader   // fetches the records of a key again when it is free
 	retention *retentionGuard
+	notes     *noteReader
 	notices   *notifier
 	copies    *batcher // lets copies share a produce request
 
@@ -128,6 +129,7 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	s.watcher = &topicWatcher{session: s, checkNow: make(signal, 1)}
 	s.holds = &holdReader{s, make(signal, 1)}
 	s.tails = &tailReader{s, make(signal, 1), map[partitionID]*partitionLog{}}
+	s.notes = &noteReader{session: s, wake: make(signal, 1)}
 	s.retention = &retentionGuard{s, make(signal, 1)}
 	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
 	s.selects = b.names.selector(topology.source)

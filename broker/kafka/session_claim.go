@@ -123,6 +123,8 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 	switch {
 	case p.revoking: // the partition is going to another member
 		return stop
+	case s.notes.awaitsNotes(p, e, now): // they may set e.due
+		return stop
 	case e.due.After(now):
 		s.commits.wakeBy(e.due)
 		return p.whenDue(e, now) // stop, or skip if a copy with a shorter delay may wait behind e

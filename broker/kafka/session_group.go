@@ -138,6 +138,7 @@ func (s *session) join() error {
 	s.goroutines.Go(s.holds.run)     // notices held copies that an operator has removed
 	s.goroutines.Go(s.forwarder.run) // moves due copies to the members that should run them
 	s.goroutines.Go(s.tails.run)
+	s.goroutines.Go(s.notes.run)
 	s.goroutines.Go(s.retention.run)
 	// This one reports the outcomes of replayed messages.
 	s.goroutines.Go(func() { s.SendUntil(s.Done(), s.broker.sendReceipts) })

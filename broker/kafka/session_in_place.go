@@ -42,11 +42,19 @@ func (d *delivery) asCopy() *kgo.Record {
 	return readRecord(d.raw, appTopic).withCapture(d.failure.capture).wrapped(d.topic, replayPartition, 0)
 }
 
-// settleInPlace puts the record back until its wait is over. The next commit calls done.
+// settleInPlace notes the failure, and then puts the record back until its wait is over. The next commit calls done.
 func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 	s := d.session
 	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
 	due := time.Now().Add(s.copyDelay(set))
+	s.copies.add(s.noteOf(d.raw, f, due), s.copyBatchSize(), func(err error) {
+		s.warnIfUnnoted(err)
+		d.wait(f, due, done)
+	})
+}
+
+func (d *delivery) wait(f *failure, due time.Time, done func(error)) {
+	s := d.session
 	s.mu.Lock()
 	isOurs := d.state == stateCopying
 	if isOurs {
@@ -56,6 +64,7 @@ func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 		d.state = stateSettled // not stateRecalled, as recall left it: a second Settle must get ErrSettled
 		d.entry.deliveries = 0 // as for a new copy: its failure headers have the crashes that still count
 		d.partition.block(d.entry, f, due)
+		d.entry.notedAt = time.Now()
 		s.commits.afterCommit(commitWaiter{done: done})
 	} else {
 		s.settling--
@@ -71,6 +80,9 @@ func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 // block makes e wait until due, and the later records of its key until e is settled.
 func (p *partition) block(e *entry, f *failure, due time.Time) {
 	e.failure, e.due = f, due
+	if e.isParkedByHand { // while it was running
+		e.due = time.Time{}
+	}
 	p.blockers[e.key] = e
 }
 

@@ -118,14 +118,10 @@ func (g *retentionGuard) findExpiring(topic string) (logs []*partitionLog, expir
 		return logs, expiring, nil
 	}
 	// Kafka deletes from the start of the log, and stops at the first segment with a record that is young enough.
-	infos, err := s.broker.cluster.locateTopics(ctx, topic)
+	margin := min(max(keeps.age/10, minRetentionMargin), keeps.age/2)
+	firstYoung, err := s.broker.logs.offsetsSince(ctx, topic, time.Now().Add(margin-keeps.age))
 	if err != nil {
 		return logs, nil, err
-	}
-	margin := min(max(keeps.age/10, minRetentionMargin), keeps.age/2)
-	firstYoung, err := s.broker.logs.offsetsAt(ctx, infos[0], max(time.Now().Add(margin-keeps.age).UnixMilli(), 0))
-	if err != nil {
-		return logs, nil, classify("list the offsets of topic "+topic, err)
 	}
 	for i, p := range logs {
 		offset := firstYoung[p.partition]
@@ -175,6 +171,9 @@ func (p *partition) releaseExpiring(now time.Time) {
 
 // parkReason returns why e must be parked without a call, or nil.
 func (p *partition) parkReason(e *entry) error {
+	if e.isParkedByHand {
+		return errParkedByHand
+	}
 	if len(p.parkBelow) == 0 || e.offset >= p.parkBelow[e.tailHash()] {
 		return nil
 	}

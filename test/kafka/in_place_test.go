@@ -87,3 +87,35 @@ func TestInPlace_a_backlog_is_parked_in_order_before_retention_deletes_it(t *tes
 		parked.wantOnceAndInOrder(s, slices.DeleteFunc(bodies, func(body string) bool { return strings.HasPrefix(body, "free") }))
 	})
 }
+
+func TestInPlace_attempts_survive_restarts(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		s.publish("a-bad", "a-good")
+		for attempt := 1; attempt <= 3; attempt++ {
+			stop := s.start(holdfast.ConsumerConfig{Policy: ladder(time.Second, time.Second), Handler: failing("a-bad", errFail)})
+			s.eventually("it has failed again", func() bool { return s.count(holdfast.EventDelayed)+s.count(holdfast.EventParked) >= attempt })
+			stop()
+		}
+		if parked := s.parked(); len(parked) != 1 || parked[0].Capture.Failures != 3 {
+			s.Errorf("parked: %+v", parked)
+		}
+		for i, m := range s.handled()[:3] {
+			if string(m.Body) != "a-bad" || m.Attempt != i+1 {
+				s.Errorf("call %d is attempt %d of %s", i+1, m.Attempt, m.Body)
+			}
+		}
+	})
+}
+
+func TestInPlace_a_new_owner_keeps_the_wait(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		s.publish("a-bad", "a-good")
+		conf := holdfast.ConsumerConfig{Policy: ladder(time.Hour), Handler: failing("a-bad", errFail)}
+		stop := s.start(conf)
+		s.await(holdfast.EventDelayed, 1)
+		stop()
+		s.publish("b-0")
+		s.start(conf)
+		s.wantBodies("a-bad", "b-0")
+	})
+}

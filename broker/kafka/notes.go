@@ -1,0 +1,286 @@
+package kafka
+
+// A record that waits in place has no copy to carry its counts and its error. So each of its failures leaves a note in
+// the queue's hold topic, from which the next owner and an operator learn them. An operator also leaves notes there, to
+// ask the owner to run a record now, or to park it. This is a stored format.
+//
+// A note is a record without a value, which every release takes for the tombstone of a copy, and never for a message.
+// It has no body, and counts only while the ledger has its record open, so it need not be removed. Losing one restarts
+// the record's counts, and never changes the order.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// A note has the failure headers, these, HeaderPosition, and headerDelay for the rest of the wait.
+const (
+	headerNote = envelopePrefix + "note" // a noteKind
+
+	// headerAnswers has, on a noteWake, the number of failures of the note that the operator has seen.
+	headerAnswers = envelopePrefix + "answers"
+)
+
+type noteKind string
+
+const (
+	noteRetry noteKind = "retry"
+	noteHold  noteKind = "hold"
+	noteWake  noteKind = "wake"
+	notePark  noteKind = "park"
+)
+
+const (
+	// noteRenewal is how often a note is written again. Kafka deletes a tombstone after a day, by default.
+	noteRenewal = 6 * time.Hour
+
+	// notePollInterval is how often an owner looks for an operator's notes, while records wait in place.
+	notePollInterval = time.Second
+
+	// noteLoadTimeout bounds how long a partition waits for the notes of its earlier owner.
+	noteLoadTimeout = 10 * time.Second
+
+	// noteClockSkew is how much older than its record a note may seem.
+	noteClockSkew = time.Hour
+)
+
+var errParkedByHand = errors.New("a person has had it parked, to release its key")
+
+// note is a record of the hold topic about a record that waits in place.
+type note struct {
+	kind     noteKind
+	position string // see HeaderPosition
+	recordPosition
+	raw *kgo.Record
+}
+
+// newNote returns a note without its failure headers. An owner's notes about a record share a key, so that compaction
+// keeps the last.
+func newNote(holdTopic string, kind noteKind, position string) *kgo.Record {
+	key := "note " + position
+	if kind == noteWake || kind == notePark {
+		key = string(kind) + " " + position
+	}
+	headers := appendHeader(appendHeader(nil, headerNote, string(kind)), HeaderPosition, position)
+	return &kgo.Record{Topic: holdTopic, Partition: replayPartition, Key: []byte(key), Headers: headers}
+}
+
+// readNote reports false for a copy, and for an ordinary tombstone.
+func readNote(raw *kgo.Record) (note, bool) {
+	kind, isNote := lastHeader(raw.Headers, headerNote)
+	if !isNote || raw.Value != nil {
+		return note{}, false
+	}
+	position, _ := lastHeader(raw.Headers, HeaderPosition)
+	n := note{kind: noteKind(kind), position: string(position), raw: raw}
+	withoutTime, _, _ := strings.Cut(n.position, "@")
+	offset, err := strconv.ParseInt(withoutTime[strings.LastIndex(withoutTime, "/")+1:], 10, 64)
+	n.recordPosition = recordPosition{parsePartition(n.position), offset}
+	return n, err == nil
+}
+
+// failure returns what an owner's note says, and when the wait ends. It returns nil if the note is invalid, or of
+// another queue.
+func (n note) failure(queue string, now time.Time) (f *failure, due time.Time) {
+	c, _ := broker.ReadCapture(func(name string) (any, bool) {
+		text, ok := lastHeader(n.raw.Headers, name)
+		return string(text), ok
+	}, queue)
+	if c == nil {
+		return nil, due
+	}
+	_, due = dueTime(n.raw, now)
+	return &failure{capture: c, isHeld: n.kind == noteHold}, due
+}
+
+// wakes reports whether an operator's note asks to end the wait after f, and not an earlier one.
+func (n note) wakes(f *failure) bool {
+	failures, _ := lastHeader(n.raw.Headers, headerAnswers)
+	return n.kind == noteWake && string(failures) == strconv.Itoa(f.capture.Failures)
+}
+
+// noteOf returns the owner's note about a record that waits until due.
+func (s *session) noteOf(raw *kgo.Record, f *failure, due time.Time) *kgo.Record {
+	kind := noteRetry
+	if f.isHeld {
+		kind = noteHold
+	}
+	out := newNote(s.topology.own[holdTopic].name, kind, positionOf(raw))
+	out.Headers = record{headers: out.Headers}.withCapture(f.capture).headers
+	if left := time.Until(due); left > 0 {
+		out.Headers = appendHeader(out.Headers, headerDelay, (left + time.Millisecond - 1).Milliseconds())
+	}
+	return out
+}
+
+func (s *session) warnIfUnnoted(err error) {
+	if err != nil && s.ctx.Err() == nil {
+		s.notices.warn("a failed record waits without a note, so operators do not see it, and a restart resets its attempts: %v", err)
+	}
+}
+
+// noteReader follows the hold topic while the session has records that wait in place.
+type noteReader struct {
+	session *session
+	wake    signal
+
+	log  *partitionLog // nil while it does not follow
+	next int64
+}
+
+// awaitsNotes reports whether e may have failed under an earlier owner, whose notes are not read yet. Once they are, it
+// makes e wait as they say. The session's lock is held.
+func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
+	if !e.isInherited || e.key == "" {
+		return false
+	}
+	if !p.hasNotes {
+		p.needsNotesSince = e.raw.Timestamp
+		r.wake.raise()
+		return true
+	}
+	notes := slices.DeleteFunc(e.notes, func(n note) bool { return n.position != positionOf(e.raw) }) // of a deleted topic
+	e.isInherited, e.notes = false, nil
+	for _, n := range notes {
+		if n.kind != noteRetry && n.kind != noteHold {
+			p.obey(e, n, now)
+		} else if f, due := n.failure(r.session.sub.Queue, now); f != nil {
+			p.block(e, f, due)
+			e.notedAt = n.raw.Timestamp
+		}
+	}
+	return false
+}
+
+// obey applies an operator's note to e.
+func (p *partition) obey(e *entry, n note, now time.Time) {
+	switch {
+	case e.failure == nil:
+	case n.kind == notePark:
+		e.isParkedByHand, e.due = true, now
+	case n.wakes(e.failure):
+		c := *e.failure.capture
+		c.Wait = 0 // the rest of a wait that takes several delays
+		p.block(e, &failure{capture: &c, isHeld: e.failure.isHeld}, now)
+	}
+}
+
+func (r *noteReader) run() {
+	s := r.session
+	for {
+		select {
+		case <-r.wake:
+		case <-time.After(notePollInterval):
+		case <-s.Done():
+			return
+		}
+		since, loading, isNeeded := r.wanted()
+		if len(loading) > 0 || !isNeeded {
+			r.log = nil
+		}
+		if !isNeeded {
+			continue
+		}
+		if err := r.read(since); err != nil && s.ctx.Err() == nil {
+			r.log = nil
+			s.notices.warn("the notes about failed records cannot be read, so their attempts may start again, and resume does not reach them: %v", err)
+		}
+		s.mu.Lock()
+		for _, p := range loading {
+			p.hasNotes = true
+			s.commits.dueNow()
+		}
+		renewed := s.renewNotes(time.Now())
+		s.mu.Unlock()
+		s.warnIfUnnoted(s.broker.producer.sendAll(renewed))
+	}
+}
+
+// wanted returns the partitions that wait for their notes, and from when on to read if the reader starts anew.
+func (r *noteReader) wanted() (since time.Time, loading []*partition, isNeeded bool) {
+	s := r.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	since = time.Now().Add(-time.Minute) // before any note that an operator can have answered since the last poll
+	for _, p := range s.assigned.partitions {
+		isNeeded = isNeeded || len(p.blockers) > 0
+		if p.hasNotes || p.needsNotesSince.IsZero() {
+			continue
+		}
+		isNeeded, loading = true, append(loading, p)
+		since = slices.MinFunc([]time.Time{since, p.needsNotesSince}, time.Time.Compare)
+	}
+	if len(loading) > 0 {
+		since = since.Add(-noteClockSkew)
+	}
+	return since, loading, isNeeded
+}
+
+// read applies the notes up to the end of the hold topic.
+func (r *noteReader) read(since time.Time) error {
+	s := r.session
+	ctx, cancel := context.WithTimeout(s.ctx, noteLoadTimeout)
+	defer cancel()
+	if r.log == nil {
+		topic := s.topology.own[holdTopic].name
+		logs, err := s.broker.logs.list(ctx, topic)
+		if err != nil || len(logs) == 0 {
+			return err
+		}
+		starts, err := s.broker.logs.offsetsSince(ctx, topic, since)
+		if err != nil {
+			return err
+		}
+		r.log, r.next = logs[replayPartition], starts[replayPartition]
+		if r.next < 0 {
+			r.next = r.log.to
+		}
+	}
+	return s.broker.logs.readToEnd(ctx, r.log, &r.next, func(raw *kgo.Record) {
+		if n, isNote := readNote(raw); isNote {
+			s.applyNote(n)
+		}
+	})
+}
+
+func (s *session) applyNote(n note) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.assigned.partition(n.partitionID)
+	if p == nil {
+		return
+	}
+	i, isOpen := slices.BinarySearchFunc(p.open, n.offset, func(e *entry, offset int64) int { return cmp.Compare(e.offset, offset) })
+	if !isOpen || p.open[i].settled {
+		return
+	}
+	switch e := p.open[i]; {
+	case e.isInherited: // keep the last of each key, until the record is read
+		e.notes = append(slices.DeleteFunc(e.notes, func(other note) bool { return string(other.raw.Key) == string(n.raw.Key) }), n)
+	case (n.kind == noteWake || n.kind == notePark) && n.position == positionOf(e.raw):
+		p.obey(e, n, time.Now())
+		s.commits.dueNow()
+	}
+}
+
+// renewNotes returns new notes for the records that have waited for long. The lock is held.
+func (s *session) renewNotes(now time.Time) (notes []*kgo.Record) {
+	for _, p := range s.assigned.partitions {
+		for _, e := range p.blockers {
+			if now.Sub(e.notedAt) > noteRenewal && e.due.Sub(now) > time.Minute { // otherwise a newer one may be on its way
+				e.notedAt = now
+				notes = append(notes, s.noteOf(e.raw, e.failure, e.due))
+			}
+		}
+	}
+	return notes
+}

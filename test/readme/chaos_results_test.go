@@ -46,7 +46,7 @@ func chaosRow(t *testing.T, file string) string {
 	}
 	cells := []string{run, report.Broker}
 	m := report.Messages
-	for _, n := range []int{faults, m.Sent, m.Repeated, m.ParkedTwice, m.Lost.Count, m.WrongFate.Count + m.Unmarked.Count} {
+	for _, n := range []int{faults, m.Sent, m.Repeated, m.ParkedTwice, m.Lost.Count, m.WrongFate.Count + m.Unmarked.Count + m.Overtaken.Count} {
 		cells = append(cells, textfmt.Number(int64(n)))
 	}
 	return tableRow(append(cells, fmt.Sprintf("%.1f s", longestWait))...)

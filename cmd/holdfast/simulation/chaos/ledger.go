@@ -11,8 +11,9 @@ import (
 )
 
 // The ledger records what happens to each message of a run: the broker's confirm, each call of a handler, and each copy
-// that was parked (moved to a queue for failed messages). [ledger.account] then checks two promises. Each message ends
-// as its kind demands, and each call after the first has Message.Redelivered set. A call with that flag is "marked".
+// that was parked (moved to a queue for failed messages). [ledger.account] then checks three promises. Each message ends
+// as its kind demands, none overtakes an earlier one of its key, and each call after the first has Message.Redelivered
+// set. A call with that flag is "marked".
 
 // messageKind says what the handler does with a message.
 type messageKind string
@@ -41,14 +42,17 @@ type messageBody struct {
 
 // handlerCall is the line that a consumer prints before its handler returns.
 type handlerCall struct {
-	ID     int  `json:"id"`
-	Done   bool `json:"done"`   // the call succeeds
-	Marked bool `json:"marked"` // Message.Redelivered was set
+	ID     int       `json:"id"`
+	Done   bool      `json:"done"`   // the call succeeds
+	Marked bool      `json:"marked"` // Message.Redelivered was set
+	At     time.Time `json:"at"`
 }
 
 // ledgerEntry records the history of one message.
 type ledgerEntry struct {
 	kind            messageKind
+	key             string // its ordering key, or ""
+	firstDoneAt     time.Time
 	confirmed       bool            // by the broker, to the producer
 	calls           int             // of a handler
 	done            int             // how many of those calls succeeded
@@ -105,6 +109,16 @@ func (l *ledger) update(id int, do func(*ledgerEntry)) {
 
 func (l *ledger) confirm(id int) { l.update(id, func(e *ledgerEntry) { e.confirmed = true }) }
 
+// assignKey gives most messages one of a few ordering keys, and returns it. The others are retried as copies.
+func (l *ledger) assignKey(id int) (key string) {
+	const keys, oneWithoutKeyIn = 31, 4
+	if id%oneWithoutKeyIn != 0 {
+		key = fmt.Sprint("key", id%keys)
+	}
+	l.update(id, func(e *ledgerEntry) { e.key = key })
+	return key
+}
+
 // recordCall records a [handlerCall] that a consumer has printed. The lines of two consumers can arrive in any order,
 // so the first line of a message need not be its first call. The ledger therefore allows one unmarked call, whichever
 // it is.
@@ -117,6 +131,9 @@ func (l *ledger) recordCall(consumer string, line []byte) {
 		e.calls++
 		if call.Done {
 			e.done++
+			if e.done == 1 || call.At.Before(e.firstDoneAt) {
+				e.firstDoneAt = call.At
+			}
 		}
 		if call.Marked {
 			return
@@ -221,7 +238,26 @@ func (l *ledger) account() *Account {
 			a.Forgotten++
 		}
 	}
+	l.findOvertaken(a)
 	return a
+}
+
+// findOvertaken adds the messages that first succeeded after a later one of their key. Parking releases a key, and a
+// message without a confirm may have arrived late, so those do not count.
+func (l *ledger) findOvertaken(a *Account) {
+	laterDoneAt := map[string]time.Time{} // by key: the first success of any later message
+	for i, e := range slices.Backward(l.entries) {
+		if e.key == "" || e.done == 0 {
+			continue
+		}
+		later, hasLater := laterDoneAt[e.key]
+		switch {
+		case !hasLater || !later.Before(e.firstDoneAt):
+			laterDoneAt[e.key] = e.firstDoneAt
+		case e.confirmed && e.kind.expectedReason() == "":
+			a.Overtaken.add(i+1, &e)
+		}
+	}
 }
 
 // classify adds the outcome of one message to a.

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -71,6 +72,31 @@ func TestLedger(t *testing.T) {
 		}
 		if fails := c.want == "lost" || strings.HasPrefix(c.want, "wrong") || strings.HasSuffix(c.want, "unmarked"); fails != (len(a.problems()) > 0) {
 			t.Errorf("a %s message, %q: the problems are %q", c.kind, c.events, a.problems())
+		}
+	}
+}
+
+func TestLedger_finds_a_message_that_a_later_one_of_its_key_has_overtaken(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		first     messageKind
+		successes []int // ids, in the order of time
+		want      int
+	}{
+		"in order":            {kindFlaky, []int{1, 2, 3}, 0},
+		"repeated in order":   {kindFlaky, []int{1, 2, 1, 2, 3}, 0},
+		"a retry comes last":  {kindFlaky, []int{2, 3, 1}, 1},
+		"a replay comes last": {kindBad, []int{2, 3, 1}, 0},
+	} {
+		l := newLedger(true)
+		for _, kind := range []messageKind{c.first, kindGood, kindGood} {
+			l.update(l.add(kind), func(e *ledgerEntry) { e.key, e.confirmed = "same", true })
+		}
+		for second, id := range slices.Backward(c.successes) { // lines can arrive in any order
+			l.recordCall("consumer", fmt.Appendf(nil, `{"id":%d,"done":true,"at":"2026-01-01T00:00:0%dZ"}`, id, second))
+		}
+		if got := l.account().Overtaken.Count; got != c.want {
+			t.Errorf("%s: %d are overtaken, want %d", name, got, c.want)
 		}
 	}
 }

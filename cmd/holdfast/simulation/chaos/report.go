@@ -58,6 +58,7 @@ type Account struct {
 	Lost      Finding `json:"lost"`       // neither done nor parked
 	WrongFate Finding `json:"wrong_fate"` // parked needlessly, too early or for the wrong reason, or done although they must fail
 	Unmarked  Finding `json:"unmarked"`   // ran twice, and neither call had the flag Redelivered
+	Overtaken Finding `json:"overtaken"`  // succeeded after a later one of their key; only on Kafka do messages have keys
 }
 
 // Finding counts the messages that broke one rule, and describes the first few.
@@ -83,6 +84,7 @@ func (a *Account) problems() (all []string) {
 		{a.Lost, "messages that are neither done nor parked"},
 		{a.WrongFate, "messages with a fate that they do not deserve"},
 		{a.Unmarked, "messages that ran twice without a mark"},
+		{a.Overtaken, "messages that a later one of their key has overtaken"},
 	} {
 		if f.Count > 0 {
 			all = append(all, fmt.Sprintf("%s: %d", f.text, f.Count))

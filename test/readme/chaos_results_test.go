@@ -17,7 +17,7 @@ func TestGeneratedChaosTableHasTheCommittedReports(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no reports: %v", err)
 	}
-	table := tableHeader("run", "broker", "faults", "sent", "repeated", "parked twice", "lost", "wrong outcome or unmarked", "longest wait for work to go on")
+	table := tableHeader("run", "broker", "faults", "sent", "repeated", "parked twice", "lost", "wrong outcome, unmarked or overtaken", "longest wait for work to go on")
 	for _, file := range files {
 		table += chaosRow(t, file)
 	}

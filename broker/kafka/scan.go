@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -41,7 +42,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	n, exact, err := b.logs.countWaiting(ctx, q.logs)
-	d := broker.Depth{Messages: n, Approximate: !exact, Consumers: len(q.members)}
+	d := broker.Depth{Messages: n + len(q.inPlace), Approximate: !exact, Consumers: len(q.members)}
 	if err == nil {
 		d.Blocked, err = b.logs.countBlocked(ctx, q) // behind a producer's open transaction
 	}
@@ -110,7 +111,7 @@ type scanRun struct {
 
 func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) error {
 	loadedAt := time.Now()
-	for r, err := range s.broker.logs.waitingIn(ctx, s.backlog.logs...) {
+	for r, err := range s.records(ctx) {
 		if err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
@@ -136,12 +137,24 @@ func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) er
 	return nil
 }
 
+// records yields those of the topic, and then those that wait in place.
+func (s *scanRun) records(ctx context.Context) iter.Seq2[waitingRecord, error] {
+	return func(yield func(waitingRecord, error) bool) {
+		for r, err := range s.broker.logs.waitingIn(ctx, s.backlog.logs...) {
+			if !yield(r, err) {
+				return
+			}
+		}
+		s.broker.readInPlace(ctx, s.backlog)(yield)
+	}
+}
+
 // leavesToConsumer reports whether the scan must pass over r, which failed in queue. With SkipDueHolds it does so for a
 // held record that is nearly due, if the group has members. Otherwise the scan and a consumer could both return the
 // record to its queue.
 func (s *scanRun) leavesToConsumer(ctx context.Context, r waitingRecord, queue string) (bool, error) {
 	_, group, isGroup := strings.Cut(queue, "/")
-	if r.log.kind != holdTopic || !isGroup || !s.skipDueHolds {
+	if r.log.kind != holdTopic || !isGroup || !s.skipDueHolds || r.inPlace != nil { // one that waits in place cannot run twice
 		return false, nil
 	}
 	if _, due := dueTime(r.Record, time.Now()); time.Until(due) > returnMargin {
@@ -162,11 +175,17 @@ type scannedRecord struct {
 func (r scannedRecord) Begin(ctx context.Context, a broker.Action) (confirm func() error, err error) {
 	switch a.Verb {
 	case broker.VerbDrop:
+		if r.record.inPlace != nil {
+			return nil, errWaitsInPlace
+		}
 		return nil, nil
 	case broker.VerbReply:
 		return nil, errNoReplies
 	}
 	out, err := r.copies.build(ctx, readRecord(r.record.Record, r.record.log.kind), r.stored, a)
+	if w := r.record.inPlace; w != nil && err == nil {
+		out, err = w.request(r.broker.names, r.record, out, a)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -174,9 +193,11 @@ func (r scannedRecord) Begin(ctx context.Context, a broker.Action) (confirm func
 }
 
 func (s *scanRun) remove(_ context.Context, batch []scannedRecord) []error {
-	records := make([]waitingRecord, len(batch))
-	for i, r := range batch {
-		records[i] = r.record
+	records := make([]waitingRecord, 0, len(batch))
+	for _, r := range batch {
+		if r.record.inPlace == nil { // otherwise its owner settles it
+			records = append(records, r.record)
+		}
 	}
 	err := s.broker.removals.remove(records)
 	if err != nil { // wrap only its text: callers would take its class, such as "refused", for the outcome of a copy

@@ -29,12 +29,15 @@ type backlog struct {
 	queue string
 	logs  []*partitionLog
 
+	inPlace []waitingInPlace // of a hold or a retry topic: the records that count as copies there
+
 	abandoned bool // queue is the name of a retry topic that no member of its group reads
 
 	// For TOPIC/GROUP only:
 	group         *sourceInfo // its topics and commits
 	members       groupMembers
-	unsettled     int // delivered to the members, and so not waiting
+	unsettled     int              // delivered to the members, and so not waiting
+	failedInPlace []waitingInPlace // held or retrying, and so not waiting
 	hasRetryTopic bool
 	unread        string      // for people: why the members would not get retries and replays, or ""
 	noRetryReader bool        // no member reads the retry topic
@@ -49,10 +52,16 @@ func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) 
 	if err != nil {
 		return nil, err
 	}
+	q := &backlog{queue: queue, logs: logs}
 	if b.names.kindOf(queue) == retryTopic {
-		return b.retryBacklog(ctx, queue, logs)
+		q, err = b.retryBacklog(ctx, queue, logs)
+	} else {
+		err = b.removals.load(ctx, logs) // fills in what is gone
 	}
-	return &backlog{queue: queue, logs: logs}, b.removals.load(ctx, logs) // load fills in what is gone
+	if err != nil {
+		return q, err
+	}
+	return q, b.addInPlace(ctx, q)
 }
 
 // groupBacklog finds what waits for a group: in its source topics, and as replays and due copies, but no copy that
@@ -85,6 +94,9 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 		q.logs = append(q.logs, logs...)
 	}
 	if err := b.addDueCopies(ctx, q); err != nil {
+		return q, err
+	}
+	if err := b.excludeInPlace(ctx, q); err != nil {
 		return q, err
 	}
 	return q, b.addReplayTopic(ctx, q) // where replays wait for a group that uses another client
@@ -188,6 +200,8 @@ type waitingRecord struct {
 	// gapFrom is where the offsets without a record begin, if there are any just before this record, and otherwise its
 	// own offset. Removals are stored as ranges, and covering such gaps keeps the ranges few.
 	gapFrom int64
+
+	inPlace *waitingInPlace // set if it is no real copy
 }
 
 // waitingIn yields the records of logs that are not gone, one partition after the other. It ends after an error.

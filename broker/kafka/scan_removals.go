@@ -43,6 +43,7 @@ type tombstoneIndex struct {
 	next   int64            // the offset at which to go on reading
 	live   map[string]int64 // the offset of the latest record of each key, unless that is a tombstone
 	gone   offsetSet
+	notes  map[string]note // the owner's last note about each record, by its position
 }
 
 // enter applies the next record of the partition, which replaces any earlier record of its key. Offsets between the
@@ -58,18 +59,51 @@ func (x *tombstoneIndex) enter(r *kgo.Record) {
 	} else {
 		x.live[string(r.Key)] = r.Offset
 	}
+	if n, isNote := readNote(r); isNote && (n.kind == noteRetry || n.kind == noteHold) {
+		n.raw = cloneRecord(r)
+		x.notes[n.position] = n
+	}
 	x.next = r.Offset + 1
+}
+
+// loadNotes returns the notes in a partition of a hold topic.
+func (s *removalStore) loadNotes(ctx context.Context, p *partitionLog) ([]note, error) {
+	if err := s.loadTombstones(ctx, p); err != nil {
+		return nil, err
+	}
+	x := s.indexOf(p)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return slices.Collect(maps.Values(x.notes)), nil
+}
+
+// forgetNotes frees the notes of settled records.
+func (s *removalStore) forgetNotes(p *partitionLog, settled []note) {
+	x := s.indexOf(p)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, n := range settled {
+		if x.notes[n.position].raw == n.raw {
+			delete(x.notes, n.position)
+		}
+	}
+}
+
+func (s *removalStore) indexOf(p *partitionLog) *tombstoneIndex {
+	cached, _ := s.tombstones.LoadOrStore(p.logID, new(tombstoneIndex))
+	x, _ := cached.(*tombstoneIndex)
+	return x
 }
 
 // loadTombstones brings the index of a compacted partition up to date, and sets p.gone from it.
 func (s *removalStore) loadTombstones(ctx context.Context, p *partitionLog) error {
-	cached, _ := s.tombstones.LoadOrStore(p.logID, new(tombstoneIndex))
-	x, _ := cached.(*tombstoneIndex)
+	x := s.indexOf(p)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if time.Since(x.readAt) > maxIndexAge {
 		x.next = 0
 		x.live = map[string]int64{}
+		x.notes = map[string]note{}
 		x.gone = nil
 	}
 	// enter moves x.next past each record. The reader has its own position, which also passes offsets without a record

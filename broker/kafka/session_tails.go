@@ -9,7 +9,6 @@ package kafka
 // time, and the tail ends when it has caught up. The main reader never goes back, so other keys do not wait for that.
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
@@ -77,14 +76,9 @@ func (t *tail) from() int64 {
 	return t.scanned
 }
 
-// keep adds the next record to t.fetched. It makes a copy, because a record shares its memory with its whole batch.
+// keep adds the next record to t.fetched.
 func (t *tail) keep(r *kgo.Record) {
-	own := *r
-	own.Key, own.Value, own.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
-	for i, h := range own.Headers {
-		own.Headers[i].Value = bytes.Clone(h.Value)
-	}
-	t.fetched = append(t.fetched, &own)
+	t.fetched = append(t.fetched, cloneRecord(r))
 	t.bytes += recordSize(r) + entryOverhead
 	t.scanned = r.Offset + 1
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,5 +118,55 @@ func TestInPlace_a_new_owner_keeps_the_wait(t *testing.T) {
 		s.publish("b-0")
 		s.start(conf)
 		s.wantBodies("a-bad", "b-0")
+	})
+}
+
+// holdTwo lets the first records of two keys wait in a hold, until isFixed is set.
+func (s *scene) holdTwo(isFixed *atomic.Bool) {
+	s.Helper()
+	s.publish("a-0", "a-1", "b-0", "b-1")
+	s.start(holdfast.ConsumerConfig{Policy: holdfast.Policy{Hold: time.Hour}, Handler: func(_ context.Context, m *holdfast.Message) error {
+		if strings.HasSuffix(string(m.Body), "0") && !isFixed.Load() {
+			return holdfast.Hold(errFail)
+		}
+		return nil
+	}})
+	s.await(holdfast.EventHeld, 2)
+}
+
+func TestInPlace_a_held_record_is_listed_and_a_replay_wakes_it(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		var isFixed atomic.Bool
+		s.holdTwo(&isFixed)
+		s.awaitWaiting(2)
+		held := s.sift("hold", broker.Action{})
+		if len(held) != 2 || string(held[0].Message.Body) != "a-0" || held[0].Capture.Error != errFail.Error() {
+			s.Fatalf("held: %+v", held)
+		}
+
+		isFixed.Store(true)
+		s.sift("hold", broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}})
+		s.awaitCommit(4)
+		if calls, left := s.bodies(), s.sift("hold", broker.Action{}); len(calls) != 6 || len(left) > 0 {
+			s.Errorf("the calls are %q, and %d are held", calls, len(left))
+		}
+	})
+}
+
+func TestInPlace_only_its_owner_removes_a_record(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		s.holdTwo(new(atomic.Bool))
+		sum, _ := s.operator.Sift(s.Context(), ownTopic(s.queue, "hold"), broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
+			return broker.Action{Verb: broker.VerbDrop}, nil
+		})
+		if sum.Dropped > 0 {
+			s.Errorf("a discard reports %+v", sum)
+		}
+
+		s.sift("hold", broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: ownTopic(s.queue, "parked")}})
+		s.awaitCommit(4)
+		if parked := s.parked(); len(parked) != 2 || s.count(holdfast.EventDone) != 2 {
+			s.Errorf("%d are parked, and %d done", len(parked), s.count(holdfast.EventDone))
+		}
 	})
 }

@@ -90,7 +90,7 @@ func TestTails_let_other_keys_pass_through_deploys(t *testing.T) {
 					s.await(holdfast.EventDone, want)
 					stop()
 				}
-				s.awaitWaiting(stuck)
+				s.awaitWaiting(stuck - keys) // the first of each key counts as retrying
 				if commit := s.committed(); commit.At != 0 || !strings.HasPrefix(commit.Metadata, "holdfast2:") {
 					s.Errorf("the commit is %+v", commit)
 				}
@@ -173,7 +173,7 @@ func TestTails_are_listed_as_waiting(t *testing.T) {
 			return broker.Action{}, nil
 		})
 		must(s, err)
-		if !slices.Equal(listed, stuck) {
+		if !slices.Equal(listed, stuck[1:]) {
 			s.Errorf("%d of %d records are listed", len(listed), len(stuck))
 		}
 	})

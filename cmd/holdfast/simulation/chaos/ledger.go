@@ -109,11 +109,12 @@ func (l *ledger) update(id int, do func(*ledgerEntry)) {
 
 func (l *ledger) confirm(id int) { l.update(id, func(e *ledgerEntry) { e.confirmed = true }) }
 
-// assignKey gives most messages one of a few ordering keys, and returns it. The others are retried as copies.
+// assignKey gives most messages an ordering key, and returns it. The others are retried as copies. Neighbours share a
+// key, so that each retry could be overtaken, and keys do not recur, so that the partitions get equal work.
 func (l *ledger) assignKey(id int) (key string) {
-	const keys, oneWithoutKeyIn = 31, 4
+	const neighbours, oneWithoutKeyIn = 6, 4
 	if id%oneWithoutKeyIn != 0 {
-		key = fmt.Sprint("key", id%keys)
+		key = fmt.Sprint("key", id/neighbours)
 	}
 	l.update(id, func(e *ledgerEntry) { e.key = key })
 	return key

@@ -1,0 +1,168 @@
+package kafka
+
+// An operator sees a record that waits in place as if it were a copy in the hold or the retry topic: its note has the
+// failure headers, and the source has the rest. Only its owner can settle it. So a replay to its own queue just asks the
+// owner to run it now, and a move to the parked topic asks the owner to park it.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// waitingInPlace is a note that counts: it is its record's last, and the group's ledger has that record open.
+type waitingInPlace struct {
+	note
+	*failure
+	due time.Time
+}
+
+// findInPlace returns the records that wait in place for the queue with this hold topic, in the order of their source.
+// It returns none if the topic is missing.
+func (b *Broker) findInPlace(ctx context.Context, topic string) (found []waitingInPlace, err error) {
+	logs, err := b.logs.list(ctx, topic)
+	if err != nil || len(logs) == 0 {
+		return nil, ignoreMissing(err)
+	}
+	p := logs[replayPartition]
+	notes, err := b.removals.loadNotes(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	commits := map[string]kadm.OffsetResponses{} // by group; read after the notes, so that none seems to be settled
+	var settled []note
+	for _, n := range notes {
+		queue, _ := lastHeader(n.raw.Headers, broker.HeaderQueue)
+		src, invalid := parseSource(string(queue))
+		if invalid != nil || b.names.topic(src, holdTopic) != topic {
+			continue
+		}
+		if commits[src.group] == nil {
+			if commits[src.group], err = b.cluster.groupOffsets(ctx, src.group); err != nil {
+				return nil, err
+			}
+		}
+		l := (&sourceInfo{commits: commits[src.group]}).ledger(n.topic, n.index)
+		switch o, isOpen := l.find(n.offset); {
+		case isOpen && o.delivered:
+			if f, due := n.failure(string(queue), time.Now()); f != nil {
+				found = append(found, waitingInPlace{n, f, due})
+			}
+		case n.offset < l.next:
+			settled = append(settled, n)
+		}
+	}
+	b.removals.forgetNotes(p, settled)
+	slices.SortFunc(found, func(a, b waitingInPlace) int {
+		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.index, b.index), cmp.Compare(a.offset, b.offset))
+	})
+	return found, nil
+}
+
+// addInPlace adds to the backlog of a hold or a retry topic the records that wait in place of a copy there.
+func (b *Broker) addInPlace(ctx context.Context, q *backlog) error {
+	kind := b.names.kindOf(q.queue)
+	if kind != holdTopic && kind != retryTopic {
+		return nil
+	}
+	all, err := b.findInPlace(ctx, q.queue[:len(q.queue)-len(kind)]+string(holdTopic))
+	if kind == retryTopic && errors.Is(err, broker.ErrPermission) {
+		return fmt.Errorf("records with a key wait for their retries in place, and the hold topic lists them: %w", err)
+	}
+	q.inPlace = slices.DeleteFunc(all, func(w waitingInPlace) bool { return w.isHeld != (kind == holdTopic) })
+	return err
+}
+
+// excludeInPlace takes the records that wait in place out of a group's backlog, since they count as held or retrying.
+// If this user may not read the notes, they stay.
+func (b *Broker) excludeInPlace(ctx context.Context, q *backlog) (err error) {
+	mayHaveFailed := func(o openRecord) bool { return o.delivered && (o.deliveries == 0 || len(q.members) == 0) }
+	if !slices.ContainsFunc(q.logs, func(p *partitionLog) bool {
+		return p.kind == appTopic && slices.ContainsFunc(p.ledger.open, mayHaveFailed)
+	}) {
+		return nil
+	}
+	q.failedInPlace, err = b.findInPlace(ctx, b.names.topic(q.group.source, holdTopic))
+	for _, w := range q.failedInPlace {
+		for _, p := range q.logs {
+			if w.partitionID == (partitionID{p.topic, p.partition}) {
+				p.gone.add(w.offset, w.offset+1)
+			}
+		}
+	}
+	if errors.Is(err, broker.ErrPermission) {
+		return nil
+	}
+	return err
+}
+
+// readInPlace yields q.inPlace as copies in the first of q.logs. It leaves out a record that the source no longer has.
+func (b *Broker) readInPlace(ctx context.Context, q *backlog) iter.Seq2[waitingRecord, error] {
+	return func(yield func(waitingRecord, error) bool) {
+		var logs []*partitionLog
+		var page []*kgo.Record // the rest of the last one, which often has the next record too
+		for i := range q.inPlace {
+			w := &q.inPlace[i]
+			isWanted := func(r *kgo.Record) bool { return r.Offset == w.offset && positionOf(r) == w.position }
+			var err error
+			if len(logs) == 0 || logs[0].topic != w.topic {
+				logs, err = b.logs.list(ctx, w.topic)
+			}
+			if err == nil && int(w.index) < len(logs) && !slices.ContainsFunc(page, isWanted) {
+				var fetched fetchedPage
+				fetched, err = b.logs.fetchPage(ctx, logs[w.index], w.offset)
+				page = fetched.records
+			}
+			if err = ignoreMissing(err); err != nil {
+				yield(waitingRecord{}, fmt.Errorf("kafka: failed records wait in topic %s: %w", w.topic, err))
+				return
+			}
+			if at := slices.IndexFunc(page, isWanted); at >= 0 {
+				page = page[at:]
+				if !yield(w.asCopy(page[0], q.logs[0]), nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (w *waitingInPlace) asCopy(source *kgo.Record, log *partitionLog) waitingRecord {
+	delay, _ := dueTime(w.raw, time.Now())
+	raw := readRecord(source, appTopic).withCapture(w.capture).wrapped(log.topic, log.partition, delay)
+	raw.Key, raw.Offset, raw.Timestamp = w.raw.Key, w.raw.Offset, w.raw.Timestamp
+	return waitingRecord{Record: raw, log: log, gapFrom: raw.Offset, inPlace: w}
+}
+
+// errWaitsInPlace refuses what only the owner of a record can do.
+var errWaitsInPlace = unsupported("to remove or change a record that waits ahead of its key: have it parked first")
+
+// request returns the note that asks the owner for what the copy out would achieve.
+func (w *waitingInPlace) request(names names, original waitingRecord, out *kgo.Record, a broker.Action) (*kgo.Record, error) {
+	queue, _ := parseSource(w.capture.Origin.Queue) // findInPlace has checked it
+	switch {
+	case !bytes.Equal(out.Value, original.Value) || !bytes.Equal(originalKey(out, retryTopic), originalKey(original.Record, retryTopic)):
+		return nil, errWaitsInPlace
+	case out.Topic == names.topic(queue, parkedTopic):
+		return newNote(w.raw.Topic, notePark, w.position), nil
+	case out.Topic != names.topic(queue, retryTopic):
+		return nil, errWaitsInPlace
+	}
+	wake := newNote(w.raw.Topic, noteWake, w.position)
+	wake.Headers = appendHeader(wake.Headers, headerAnswers, w.capture.Failures)
+	for _, name := range slices.Sorted(maps.Keys(a.Stamp)) { // such as the id of the replay
+		wake.Headers = appendHeader(wake.Headers, name, a.Stamp[name])
+	}
+	return wake, nil
+}

@@ -47,7 +47,7 @@ func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 	topic = cmp.Or(t.ReplayTopic, topic)
 	settings, err := b.cluster.topicSettings(ctx, topic)
 	if err != nil {
-		return fmt.Errorf("a copy may replace a newer value if topic %s is compacted: %w", topic, err)
+		return &hiddenSettingsError{topic, err}
 	}
 	keeps := retentionOf(settings)
 	t.Compacted = keeps.compacted
@@ -60,6 +60,16 @@ func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 		}
 	}
 	return nil
+}
+
+// hiddenSettingsError says that the settings of a topic cannot be read, as without the grant DescribeConfigs.
+type hiddenSettingsError struct {
+	topic string
+	cause error
+}
+
+func (e *hiddenSettingsError) Error() string {
+	return fmt.Sprintf("a copy may replace a newer value if topic %s is compacted: %v", e.topic, e.cause)
 }
 
 // describeReplayTopic sets t.ReplayTopic, and may add a note for people to t.Others. If the look-up fails, it sets the
@@ -114,6 +124,10 @@ func (b *Broker) InspectMessages() queues.InspectFunc {
 		}
 		if err == nil {
 			facts.Superseded, err = i.superseded(ctx, m, to)
+		}
+		if hidden, isHidden := errors.AsType[*hiddenSettingsError](err); isHidden {
+			facts.Unknown = hidden.Error()
+			return nil
 		}
 		return err
 	}
@@ -226,6 +240,9 @@ func (i *copyInspector) superseded(ctx context.Context, m *broker.Stored, target
 	if topic == nil {
 		return false, nil
 	}
+	if topic.hidden != nil {
+		return false, topic.hidden
+	}
 	original := dlqformat.KafkaPosition(m.Message.Headers) // where Holdfast first read it
 	if original.Topic != to.name {
 		// That was elsewhere, as in a dead-letter topic. So ask the headers of the library that put it there.
@@ -246,6 +263,8 @@ var hashSeed = maphash.MakeSeed()
 
 // compactedTopic knows the latest record of each key. Kafka cannot look a key up, so it reads the partitions.
 type compactedTopic struct {
+	hidden *hiddenSettingsError // if it is set, the topic may not be compacted, and the other fields are empty
+
 	name       string
 	logs       logReader
 	expires    bool             // retention deletes records, too
@@ -266,12 +285,14 @@ type latestRecord struct {
 	value  uint64 // its hash
 }
 
-// openCompacted prepares to look up the keys of a topic. It returns nil if the topic is not compacted. A topic that is
-// missing, or hides its settings from this user, counts as not compacted: [Broker.DescribeTarget] already tells the
-// user that the settings could not be read.
+// openCompacted prepares to look up the keys of a topic. It returns nil if the topic is not compacted. A missing topic
+// counts as not compacted, because publishing the copy will report it.
 func (l logReader) openCompacted(ctx context.Context, name string) (*compactedTopic, error) {
 	settings, err := l.cluster.topicSettings(ctx, name)
-	if err != nil && !isMissingOrDenied(err) {
+	if errors.Is(err, broker.ErrPermission) {
+		return &compactedTopic{hidden: &hiddenSettingsError{name, err}}, nil
+	}
+	if err != nil && !errors.Is(err, broker.ErrMissing) {
 		return nil, err
 	}
 	keeps := retentionOf(settings) // a limit of 0 is none

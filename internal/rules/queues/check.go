@@ -238,6 +238,9 @@ func (c *checker) checkReplay() {
 	if msg.Superseded {
 		c.addMessageRisk(Superseded, Refuse)
 	}
+	if msg.Unknown != "" && c.to.Unknown == "" { // otherwise the question about the whole move covers it
+		c.add(Risk{Code: UnknownLimits, Level: Refuse, OfMessage: true, Detail: msg.Unknown})
+	}
 	if len(msg.Dropped) > 0 {
 		c.addMessageRisk(DroppedProperty, Refuse, msg.Dropped...)
 	}

@@ -79,6 +79,10 @@ type Message struct {
 	// Superseded says that the target is compacted, and has a newer value or a tombstone for its key.
 	Superseded bool
 
+	// Unknown says why Superseded could not be checked. Its copy may go to a topic that the check of the target has not
+	// covered, as if it returns to its origin.
+	Unknown string
+
 	// Unreachable tells people why no copy of it would reach the target, and what to do instead.
 	Unreachable string
 

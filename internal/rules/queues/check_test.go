@@ -44,6 +44,7 @@ func TestCheck(t *testing.T) {
 		"long_ttl":                {three, idle(Rules{TTL: week}), Expiry, Note},
 		"long_ttl_give_back":      {Move{Kind: GiveBack}, idle(Rules{TTL: week}), Expiry, Ask},
 		"unchecked_replay":        {three, busy(Rules{Unknown: "no API"}), UnknownLimits, Ask},
+		"unchecked_origin":        {replay(Message{Unknown: "denied"}), Target{}, UnknownLimits, Refuse},
 		"unchecked_resume":        {Move{Kind: Resume}, busy(Rules{Unknown: "no API"}), UnknownLimits, Note},
 		"named_api_is_silent":     {Move{Kind: Resume}, busy(Rules{Unknown: "timeout", Required: true}), UnknownLimits, Ask},
 		"unread":                  {three, busy(Rules{Unread: "start a sidecar"}), Unread, Refuse},

@@ -116,3 +116,21 @@ func TestBatch_does_not_wait_while_its_keys_have_a_backlog(t *testing.T) {
 		})
 	})
 }
+
+func TestBatch_discards_no_message_for_the_error_of_another(t *testing.T) {
+	t.Parallel()
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		cfg := holdfast.ConsumerConfig{Batch: holdfast.BatchConfig{Wait: 200 * time.Millisecond, Handler: func(_ context.Context, batch []*holdfast.Message) error {
+			if hasRow7(batch) {
+				return holdfast.Discard(errors.New("row 7 is obsolete"))
+			}
+			return nil
+		}}}
+		withConsumerAfter(t, with(cfg), publishTwenty, func(tr *fixture) {
+			tr.advance(time.Minute)
+			if b := tr.consumer.Books(); b.Done != 19 || b.Discarded != 1 {
+				tr.Errorf("%+v", b)
+			}
+		})
+	})
+}

@@ -30,6 +30,9 @@ var (
 	readTagActions = []string{"ListQueueTags"}
 	tagActions     = slices.Concat(readTagActions, []string{"TagQueue", "UntagQueue"})
 
+	// Consumers renew old parked messages, and take turns at that through a tag.
+	renewActions = slices.Concat(moveActions, readTagActions, []string{"TagQueue"})
+
 	// serviceActions is what a replay to another service needs. A topic without subscriptions and a bus without rules
 	// drop messages silently, so the driver lists those first.
 	serviceActions = map[string][]string{
@@ -42,6 +45,7 @@ type grant struct {
 	queue   string
 	actions []string
 	ours    bool // a parked, hold or receipt queue, which the driver creates if it is missing
+	renews  bool // a consumer's parked queue; if its messages are not renewed, sendActions are enough
 }
 
 // grantsFor lists the grants that a role needs, the one on the source first. Policies are both written and checked from
@@ -64,9 +68,13 @@ func (b *Broker) grantsFor(ctx context.Context, needs broker.Needs) (list []gran
 	case serviceOf(needs.Queue) != "": // the ARN of a function, a topic or a bus, to which replays go
 		list = []grant{{queue: needs.Queue, actions: serviceActions[serviceOf(needs.Queue)]}}
 	case needs.Role == broker.RoleConsumer:
+		onParked := renewActions
+		if b.identify(ctx, needs.Queue).foreign { // it can have no tag
+			onParked = moveActions
+		}
 		list = []grant{
 			{queue: needs.Queue, actions: moveActions}, // it also sends: held messages return there
-			{queue: parked, actions: sendActions, ours: true},
+			{queue: parked, actions: onParked, ours: true, renews: true},
 			{queue: hold, actions: moveActions, ours: true},
 		}
 	case needs.Role == broker.RoleOperator:
@@ -113,8 +121,8 @@ func (b *Broker) CheckGrants(ctx context.Context, needs broker.Needs) error {
 }
 
 // checkGrant returns an error for each action of g that is denied, or the reason why the queue cannot be tested.
-func (b *Broker) checkGrant(ctx context.Context, needs broker.Needs, g grant) (denied error) {
-	_, url, err := b.queueAttributes(ctx, g.queue)
+func (b *Broker) checkGrant(ctx context.Context, needs broker.Needs, g grant) error {
+	attrs, url, err := b.queueAttributes(ctx, g.queue)
 	switch missing := errors.Is(err, broker.ErrMissing); {
 	case missing && g.ours:
 		return b.checkCreation(ctx, needs, g.queue, err)
@@ -123,9 +131,17 @@ func (b *Broker) checkGrant(ctx context.Context, needs broker.Needs, g grant) (d
 	case err != nil && !errors.Is(err, broker.ErrPermission): // a denied GetQueueAttributes is reported below instead
 		return err
 	}
-	for _, action := range g.actions {
-		if errors.Is(b.client.probe(ctx, action, url), broker.ErrPermission) {
-			denied = errors.Join(denied, fmt.Errorf("awssqs: %w: allow sqs:%s on %s", broker.ErrPermission, action, g.queue))
+	if g.renews && err == nil && !isRenewed(attrs) {
+		g.actions = sendActions
+	}
+	return b.client.checkActions(ctx, g.queue, url, g.actions)
+}
+
+// checkActions returns an error for each action that is denied on a queue.
+func (c *client) checkActions(ctx context.Context, queue, url string, actions []string) (denied error) {
+	for _, action := range actions {
+		if errors.Is(c.probe(ctx, action, url), broker.ErrPermission) {
+			denied = errors.Join(denied, fmt.Errorf("awssqs: %w: allow sqs:%s on %s", broker.ErrPermission, action, queue))
 		}
 	}
 	return denied

@@ -42,6 +42,9 @@ type packedAttribute struct {
 	// after which SQS reports only the time of the copy.
 	Sent string `json:"sent,omitempty"`
 
+	// Parked is on a copy that has replaced an old parked message. It is when SQS got the first, in Unix milliseconds.
+	Parked int64 `json:"parked,omitempty"`
+
 	// Wait is how long a held message waits, in ms. It travels with the message, because any consumer of the queue may
 	// send it back, and their settings can differ.
 	Wait int64 `json:"wait,omitempty"`
@@ -58,7 +61,7 @@ type foldedAttribute struct {
 	Binary []byte `json:"binary,omitempty"`
 }
 
-// empty reports whether p need not be sent. It ignores Sent, which therefore travels only with other data.
+// empty reports whether p need not be sent. It ignores Sent and Parked, which therefore travel only with other data.
 func (p *packedAttribute) empty() bool {
 	return len(p.Fields) == 0 && p.ID == "" && p.Group == "" && p.Exchange == "" && p.Key == "" && p.Dead == "" && p.Wait == 0 && len(p.Folded) == 0
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/hcl"
+	"github.com/holdfast-mq/holdfast/internal/driver/renewal"
 )
 
 // Provision implements [broker.Provisioner]. It reads the KMS key, the size limit and the redrive policy of each queue,
@@ -164,7 +165,12 @@ func (f *terraformFile) resourceOf(ctx context.Context, g grant, source map[stri
 	// 25 is the length of the longest argument, so the = signs line up as terraform fmt wants.
 	set := func(argument string, v any) { text += fmt.Sprintf("  %-25s = %v\n", argument, v) }
 	set("name", hcl.Quote(g.queue))
-	set("message_retention_seconds", maxRetentionSeconds)
+	retention := parseInt(attrs[attrRetention])
+	isChosen := retention > 0 && retention != sqsRetentionSeconds && f.broker.names.isCompanion(g.queue, f.broker.names.parked)
+	if !isChosen { // a user may want parked messages to be deleted sooner
+		retention = maxRetentionSeconds
+	}
+	set("message_retention_seconds", retention)
 	if size := max(sizeLimitOf(attrs), sizeLimitOf(source)); size > 0 {
 		set("max_message_size", size)
 		if size > oldProviderMaxSize {
@@ -177,8 +183,9 @@ func (f *terraformFile) resourceOf(ctx context.Context, g grant, source map[stri
 	if key != "" {
 		set("kms_master_key_id", hcl.Quote(key))
 	}
-	// Holdfast sets and removes tagDrained at run time, so Terraform must leave that tag alone.
-	text += fmt.Sprintf("\n  lifecycle {\n    prevent_destroy = true\n    ignore_changes  = [tags[%[1]q], tags_all[%[1]q]]\n  }\n}\n", tagDrained)
+	// Holdfast changes these tags at run time, so Terraform must leave them alone.
+	text += fmt.Sprintf("\n  lifecycle {\n    prevent_destroy = true\n    ignore_changes  = [tags[%[1]q], tags_all[%[1]q], tags[%[2]q], tags_all[%[2]q]]\n  }\n}\n",
+		tagDrained, renewal.MarkName)
 	if err == nil { // the queue exists already
 		text += fmt.Sprintf("\nimport {\n  to = aws_sqs_queue.%s\n  id = %s\n}\n", name, hcl.Quote(url))
 	}

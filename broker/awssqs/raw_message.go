@@ -31,6 +31,7 @@ type rawMessage struct {
 	receipt             string           // the handle with which to delete or hide it
 	body                string           // as it came, an envelope included
 	attributes          attributes       // the message's own, without the packed one
+	wireAttributes      attributes       // as they came, with the packed one
 	packed              *packedAttribute // the attribute with Holdfast's own data; never nil
 	packedErr           error            // why that attribute could not be read
 	packedInEnvelope    bool             // packed was read from the SNS envelope, so a producer wrote it, not the driver
@@ -49,7 +50,7 @@ func parseRawMessage(raw types.Message, keepEnvelopes bool) *rawMessage {
 	system := raw.Attributes
 	msg := &rawMessage{
 		id: aws.ToString(raw.MessageId), receipt: aws.ToString(raw.ReceiptHandle), body: aws.ToString(raw.Body),
-		attributes: make(attributes, len(raw.MessageAttributes)), packed: &packedAttribute{},
+		attributes: make(attributes, len(raw.MessageAttributes)), wireAttributes: raw.MessageAttributes, packed: &packedAttribute{},
 		group: system[sysGroup], trace: system[sysTrace], deadLetterSourceARN: system[sysDeadLetterSource], sequence: system[sysSequence],
 	}
 	msg.receiveCount = broker.Deliveries(parseInt(system[sysReceives])) // clamps it to a non-negative int

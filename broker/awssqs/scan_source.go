@@ -39,7 +39,11 @@ func (q *leaseQueue) Receive(ctx context.Context, most int, wait time.Duration) 
 	for _, raw := range got {
 		msg := parseRawMessage(raw, b.conf.KeepEnvelopes)
 		b.client.clock.observe(msg.sent)
-		list = append(list, received{Message: msg, ID: msg.id, Receipt: msg.receipt, Size: len(msg.body), Sent: msg.sent, Sequence: msg.sequence, LeasedAt: time.Now().Add(-age)})
+		m := received{Message: msg, ID: msg.id, Receipt: msg.receipt, Size: len(msg.body), Sent: msg.sent, Sequence: msg.sequence, LeasedAt: time.Now().Add(-age)}
+		if msg.packed.Parked > 0 && b.names.isCompanion(q.queue, b.names.parked) {
+			m.FirstSent = time.UnixMilli(msg.packed.Parked)
+		}
+		list = append(list, m)
 	}
 	return list, err
 }

@@ -29,6 +29,9 @@ const (
 
 	// maxRetentionSeconds is the longest that SQS keeps a message.
 	maxRetentionSeconds = 14 * 24 * 60 * 60
+
+	// sqsRetentionSeconds is the retention of a queue for which nobody has chosen one.
+	sqsRetentionSeconds = 4 * 24 * 60 * 60
 )
 
 // sourceInfo holds the source's settings that a session needs.

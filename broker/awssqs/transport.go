@@ -79,7 +79,7 @@ func newTransport(b *Broker, sub broker.Subscription, source sourceInfo, urls ma
 	onEnd := func() { b.sessions.Remove(t) }
 	// HardDeadline says that SQS itself ends a lease at a delivery's RenewUntil.
 	t.session = lease.Open(t, sub, lease.Config{
-		Driver: "awssqs", Lease: b.conf.Lease, MaxFetch: maxFetch, MaxDelay: maxVisibility, HardDeadline: true,
+		Driver: "awssqs", Lease: b.conf.Lease, MaxFetch: maxFetch, MaxDelay: maxVisibility, HardDeadline: true, RenewParked: t.renewParked,
 		MaxDelayReason: fmt.Sprintf("SQS hides a message for %v at most after it was received", maxVisibility),
 		// Counts and Attempts say that SQS's receive count is the attempt. Stamp says that a copy with failure headers
 		// can go back to the source. NativeLimit is the receive count at which SQS dead-letters a message.

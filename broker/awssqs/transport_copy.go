@@ -33,6 +33,7 @@ const (
 	copyHold   copyKind = "hold"
 	copyBack   copyKind = "back"   // from the source straight back to it
 	copyReturn copyKind = "return" // from the hold queue to the source
+	copyRenew  copyKind = "renew"  // from the parked queue to itself
 	copyScan   copyKind = "sift"   // by a scan (broker.Sifter), or a replay from a failure store
 )
 

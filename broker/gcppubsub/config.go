@@ -34,8 +34,11 @@ const (
 const (
 	DefaultCallTimeout = 10 * time.Second
 	DefaultMaxLease    = time.Hour
-	DefaultRetention   = 7 * 24 * time.Hour
+	DefaultRetention   = maxRetention
 )
+
+// pubSubRetention is the retention of a subscription for which nobody has chosen one.
+const pubSubRetention = 7 * 24 * time.Hour
 
 // The bounds of a [Config]. Those of the retention are Pub/Sub's own.
 const (
@@ -84,8 +87,8 @@ type Config struct {
 	// means 1 h.
 	MaxLease time.Duration
 
-	// Retention is how long the subscriptions that the driver creates keep a message, 10 min to 31 days. 0 means 7 days. A
-	// message parked for longer is lost: Pub/Sub keeps nothing for ever.
+	// Retention is how long the subscriptions that the driver creates keep a message, 10 min to 31 days. 0 means 31
+	// days, and only with those does a consumer renew old parked messages. With less, Pub/Sub deletes them after that time.
 	Retention time.Duration
 
 	// ReplayBatch concerns replays, in which an operator sends failed messages again. It is how many are copied before

@@ -128,9 +128,13 @@ func (q leaseQueue) Receive(ctx context.Context, most int, wait time.Duration) (
 	got, leasedAt, err := q.conn.pull(ctx, q.path, most, wait)
 	for _, r := range got {
 		m := r.GetMessage()
-		list = append(list, leasedMessage{
+		leased := leasedMessage{
 			Message: r, ID: m.GetMessageId(), Receipt: r.GetAckId(), Size: len(m.GetData()), Sent: m.GetPublishTime().AsTime(), LeasedAt: leasedAt,
-		})
+		}
+		if m.GetAttributes()[attrParkedAt] != "" && isParkedName(q.path) {
+			leased.FirstSent = firstPublished(m)
+		}
+		list = append(list, leased)
 	}
 	return list, err
 }

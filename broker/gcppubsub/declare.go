@@ -235,12 +235,12 @@ func (b *Broker) declareDeadLetters(ctx context.Context, c *conn, dead ownQueue,
 }
 
 // lastingSubscription returns the settings of a subscription that never expires, which an empty ExpirationPolicy asks
-// for. By default, Pub/Sub deletes one that is unused for 31 days. It keeps messages for at least DefaultRetention,
+// for. By default, Pub/Sub deletes one that is unused for 31 days. It keeps messages for at least 7 days,
 // even if Config.Retention is shorter.
 func (b *Broker) lastingSubscription(name, topic string) *pubsubpb.Subscription {
 	return &pubsubpb.Subscription{
 		Name: name, Topic: topic, AckDeadlineSeconds: int32(ownAckDeadline / time.Second),
-		MessageRetentionDuration: durationpb.New(max(b.conf.Retention, DefaultRetention)), ExpirationPolicy: &pubsubpb.ExpirationPolicy{},
+		MessageRetentionDuration: durationpb.New(max(b.conf.Retention, pubSubRetention)), ExpirationPolicy: &pubsubpb.ExpirationPolicy{},
 	}
 }
 

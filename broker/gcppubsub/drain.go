@@ -8,11 +8,9 @@ package gcppubsub
 import (
 	"context"
 	"errors"
-	"maps"
 	"time"
 
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
-	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
@@ -90,18 +88,11 @@ func (c *conn) setDrained(ctx context.Context, sub *pubsubpb.Subscription, on bo
 	if c.isEmulator(ctx, sub.GetName()) {
 		return c.setDrainMarker(ctx, sub, on)
 	}
-	labels := map[string]string{}
-	maps.Copy(labels, sub.GetLabels())
-	delete(labels, labelDrained) // the update replaces all labels, so the others must be in it
-	if on {
-		labels[labelDrained] = "true"
+	labels := withLabel(sub, labelDrained, "true") // the update replaces all labels, so the others must be in it
+	if !on {
+		delete(labels, labelDrained)
 	}
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	_, err := c.subs.UpdateSubscription(ctx, &pubsubpb.UpdateSubscriptionRequest{
-		Subscription: &pubsubpb.Subscription{Name: sub.GetName(), Labels: labels}, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"labels"}},
-	}, noRetry)
-	return classify("change label "+labelDrained+" of "+sub.GetName(), "pubsub.subscriptions.update", err)
+	return c.updateSubscription(ctx, "change label "+labelDrained, &pubsubpb.Subscription{Name: sub.GetName(), Labels: labels}, "labels")
 }
 
 // drainReader implements [sift.Queue].

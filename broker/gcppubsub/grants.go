@@ -16,6 +16,7 @@ import (
 	"cloud.google.com/go/iam/apiv1/iampb"
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -127,7 +128,24 @@ func (r *requirements) addSource(ctx context.Context, queue string, consumed boo
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		r.addCompanion(info, kind, r.broker.names.ownQueue(info.source, kinds[kind]))
 	}
+	if r.role == broker.RoleConsumer {
+		r.addRenewal(ctx, r.broker.names.ownQueue(info.source, parkedSuffix).subscription())
+	}
 	return nil
+}
+
+// addRenewal adds the grant with which a consumer labels its -parked subscription while it renews the messages, and
+// raises an old retention. If the user has chosen a shorter one, it keeps that instead.
+func (r *requirements) addRenewal(ctx context.Context, parked string) {
+	have, _ := r.conn.subscription(ctx, parked) // nil if it is missing; the check of permGet reports any other failure
+	if r.broker.isRenewed(have) {
+		r.grant(parked, permUpdate)
+	}
+	for _, q := range r.queues {
+		if q.GetName() == parked {
+			q.MessageRetentionDuration = durationpb.New(r.broker.parkedRetention(have))
+		}
+	}
 }
 
 // addCompanion adds the grants on one companion queue. Every role that uses it may look it up and publish to it.

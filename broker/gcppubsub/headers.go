@@ -98,7 +98,7 @@ func restoreAttributes(msg *pubsubpb.PubsubMessage, ours bool) *pubsubpb.PubsubM
 	if msg.Attributes == nil {
 		msg.Attributes = map[string]string{}
 	}
-	keepsID := ours || msg.Attributes[broker.HeaderReplayID] != ""
+	keepsID := ours || msg.Attributes[broker.HeaderReplayID] != "" || msg.Attributes[attrParkedAt] != ""
 	if msg.Attributes[HeaderMessageID] == "" || !keepsID {
 		msg.Attributes[HeaderMessageID] = msg.GetMessageId()
 	}

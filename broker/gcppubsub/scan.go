@@ -13,6 +13,7 @@ package gcppubsub
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/renewal"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
@@ -90,6 +92,9 @@ func (s *storedReader) newSource(ctx context.Context, at scannedSubscription, wa
 		source.recaller = &recaller{}
 		source.sendRecall(ctx)
 	}
+	if at.ours && isParkedName(at.path) {
+		source.renewals = &renewalWatch{mark: at.queue.GetLabels()[renewal.MarkName], began: time.Now()}
+	}
 	return source
 }
 
@@ -101,12 +106,15 @@ type scanSource struct {
 	reader     *storedReader
 	at         scannedSubscription
 	wait       time.Duration
-	clock      *serverClock // estimates Pub/Sub's time, so that the scan can tell which messages came after its start
-	recaller   *recaller    // nil unless consumers hide the messages
+	clock      *serverClock  // estimates Pub/Sub's time, so that the scan can tell which messages came after its start
+	recaller   *recaller     // nil unless consumers hide the messages
+	renewals   *renewalWatch // nil unless consumers may renew the messages
 
 	notBefore time.Time // the earliest end of the scan
 
 	highestCount int // the highest delivery count so far; only Read writes it
+
+	renewalDoubt string // why a consumer's renewal may have hidden messages to the end; only Exhausted writes it
 
 	// Only Receive writes these.
 	emptyRun    int  // how many empty answers have come in a row
@@ -150,6 +158,7 @@ func (s *scanSource) accept(ctx context.Context, list []leasedMessage) []leasedM
 	return slices.DeleteFunc(list, func(r leasedMessage) bool {
 		m := r.Message.GetMessage()
 		s.clock.observe(m)
+		s.renewals.observe(m)
 		s.hasKeys = s.hasKeys || m.GetOrderingKey() != ""
 		if s.recaller != nil && isRecall(m) {
 			s.takeRecall(ctx, r)
@@ -181,8 +190,12 @@ func (s *scanSource) Exhausted(ctx context.Context, q sift.Quiet) (over bool, do
 	if q.For < neededTime && s.emptyRun < neededAnswers {
 		return false, doubt, nil
 	}
-	recalled := s.recallAgain(ctx)
-	return !recalled, doubt, nil
+	if s.recallAgain(ctx) {
+		return false, doubt, nil
+	}
+	goOn, hidden := s.awaitRenewal(ctx, q)
+	s.renewalDoubt = hidden
+	return !goOn, cmp.Or(hidden, doubt), nil
 }
 
 // Delete acknowledges messages. A scan would go on after an error that concerns only one message ([broker.ConcernsOneMessage]).
@@ -283,7 +296,7 @@ func (s *storedReader) read(ctx context.Context, at scannedSubscription, m *pubs
 	// The publish time of a dead letter is when Pub/Sub moved it. But in a -back subscription it is a copy of one,
 	// which was published later.
 	if p := m.GetMessage(); from.queue != "" && !at.back {
-		p.Attributes[attrDeadLetteredAt] = p.GetPublishTime().AsTime().Format(time.RFC3339Nano)
+		p.Attributes[attrDeadLetteredAt] = firstPublished(p).Format(time.RFC3339Nano)
 	}
 	return s.toStored(at, m.GetMessage(), from), err
 }

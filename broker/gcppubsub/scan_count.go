@@ -5,6 +5,7 @@ package gcppubsub
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -77,6 +78,9 @@ func (s *storedReader) countByPulling(ctx context.Context, at scannedSubscriptio
 	run := &sift.Run{Options: broker.SiftOptions{Limit: maxCount}, Pick: keep}
 	source := countSource{s.newSource(ctx, at, countWait)}
 	over, err := sift.Scan(ctx, run, source, source.config())
+	if err == nil && source.renewalDoubt != "" { // a count that is too low would end an alarm, and raise another later
+		err = fmt.Errorf("gcppubsub: %s could not be counted: %w: %s", s.queue, broker.ErrUnknown, source.renewalDoubt)
+	}
 	// over means that the limit or an error has ended the count. Otherwise it is short if consumers or another scan may
 	// have kept messages hidden.
 	return run.Sum.Seen, !over && source.recaller.doubt() != "", err

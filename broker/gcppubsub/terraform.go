@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -188,10 +189,14 @@ func (f *terraformFile) addTopic(id string, model *pubsubpb.Topic) {
 
 // addSubscription adds one of the driver's subscriptions. It never expires, however long nobody pulls from it.
 func (f *terraformFile) addSubscription(id string, sub *pubsubpb.Subscription) {
+	var labels []string
+	for _, name := range slices.Sorted(maps.Keys(sub.GetLabels())) {
+		labels = append(labels, fmt.Sprintf("%s = %q", name, sub.GetLabels()[name]))
+	}
 	lines := []string{
 		arguments(
 			"project", hcl.Quote(f.project), "name", hcl.Quote(id), "topic", "google_pubsub_topic."+hcl.Name(id)+".id",
-			"labels", fmt.Sprintf("{ %s = %q }", label, sub.GetLabels()[label]),
+			"labels", "{ "+strings.Join(labels, ", ")+" }",
 			"ack_deadline_seconds", fmt.Sprint(sub.GetAckDeadlineSeconds()),
 			"message_retention_duration", fmt.Sprintf(`"%ds"`, sub.GetMessageRetentionDuration().GetSeconds()),
 			"enable_message_ordering", fmt.Sprint(sub.GetEnableMessageOrdering()),
@@ -247,7 +252,7 @@ func (f *terraformFile) addMember(who, member string, g grant) {
 	if !predefined { // that is permUpdate
 		name := fmt.Sprintf("holdfast_update_%x", hash[:4])
 		f.add(resourceHeader("google_project_iam_custom_role", name), arguments("project", hcl.Quote(project), "role_id", hcl.Quote(name),
-			"title", `"Holdfast: label a drained subscription"`, "permissions", "["+hcl.Quote(g.permission)+"]"))
+			"title", `"Holdfast: label a subscription"`, "permissions", "["+hcl.Quote(g.permission)+"]"))
 		roleName = "updater"
 		role = "google_project_iam_custom_role." + name + ".name"
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/renewal"
 )
 
 const (
@@ -59,6 +60,9 @@ func desiredSubscription(queue ownQueue, kind string, info sourceInfo, retention
 		Name: queue.subscription(), Topic: queue.topic(), Labels: map[string]string{label: kind},
 		AckDeadlineSeconds: int32(ownAckDeadline / time.Second), MessageRetentionDuration: durationpb.New(retention),
 		ExpirationPolicy: &pubsubpb.ExpirationPolicy{}, // without a time: it stays when nobody consumes it
+	}
+	if kind == kindParked {
+		sub.Labels[labelRetention] = retentionIsSet
 	}
 	if kind == kindBack {
 		sub.AckDeadlineSeconds = int32(info.deadline / time.Second)
@@ -127,7 +131,11 @@ func (c *conn) ensureQueue(ctx context.Context, want *pubsubpb.Subscription, mod
 		if err := c.makeTopic(ctx, want.GetTopic(), model); err != nil {
 			return nil, "", err
 		}
-		have, err = c.makeSubscription(ctx, withInstanceLabel(want))
+		want = withInstanceLabel(want)
+		if want.GetLabels()[label] == kindParked {
+			want.Labels[renewal.MarkName] = renewal.NewQueueMark()
+		}
+		have, err = c.makeSubscription(ctx, want)
 		return have, "", err
 	}
 	if err != nil {
@@ -171,6 +179,12 @@ func (c *conn) makeSubscription(ctx context.Context, want *pubsubpb.Subscription
 	callCtx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	made, err := c.subs.CreateSubscription(callCtx, want, noRetry)
+	if statusCode(err) == codes.InvalidArgument && want.GetMessageRetentionDuration().AsDuration() == maxRetention {
+		// Emulators, such as pstest, still have Pub/Sub's former limit.
+		want = proto.CloneOf(want)
+		want.MessageRetentionDuration = durationpb.New(pubSubRetention)
+		made, err = c.subs.CreateSubscription(callCtx, want, noRetry)
+	}
 	if statusCode(err) == codes.AlreadyExists { // made by somebody else meanwhile
 		return c.subscription(ctx, want.GetName())
 	}
@@ -195,6 +209,14 @@ func (c *conn) syncBackSubscription(ctx context.Context, have, want *pubsubpb.Su
 		Subscription: want, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"dead_letter_policy", "ack_deadline_seconds"}},
 	}, noRetry)
 	return changed, classify("change subscription "+want.GetName(), "pubsub.subscriptions.update", err)
+}
+
+// updateSubscription sets some fields of a subscription to those of want. what names the change for an error.
+func (c *conn) updateSubscription(ctx context.Context, what string, want *pubsubpb.Subscription, fields ...string) error {
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	_, err := c.subs.UpdateSubscription(ctx, &pubsubpb.UpdateSubscriptionRequest{Subscription: want, UpdateMask: &fieldmaskpb.FieldMask{Paths: fields}}, noRetry)
+	return classify(what+" of "+want.GetName(), permUpdate, err)
 }
 
 // lossReason says why sub does not keep every message that is published to topic. It is empty if sub does.

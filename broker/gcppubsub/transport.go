@@ -92,7 +92,7 @@ func newTransport(b *Broker, c *conn, sub broker.Subscription, info sourceInfo, 
 	t.sessionCtx = sessionCtx
 	// PrivateCopies says that no other client gets a copy that returns through -back.
 	t.session = lease.Open(t, sub, lease.Config{
-		Driver: "gcppubsub", Capabilities: info.capabilities(), Lease: info.deadline, PrivateCopies: true,
+		Driver: "gcppubsub", Capabilities: info.capabilities(), Lease: info.deadline, PrivateCopies: true, RenewParked: t.renewParked,
 		MaxDelay: maxDelay, MaxDelayReason: "it is the longest ack deadline of Pub/Sub; use shorter retry delays, or a hold",
 	}, func() {
 		quit()

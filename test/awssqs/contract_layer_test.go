@@ -43,6 +43,10 @@ type behaviour struct {
 	fillsPrefetch bool
 
 	denied func(action, queue string) bool // the error AccessDeniedException
+
+	// Queues, and the messages that were sent before agedAt, seem older by agedBy.
+	agedAt time.Time
+	agedBy time.Duration
 }
 
 // contractLayer is a proxy before an emulator. It always enforces the limits of SendMessageBatch, ReceiveMessage and
@@ -200,6 +204,11 @@ func (l *contractLayer) amend(action, name string, q *layerQueue, answer []byte)
 	case "DeleteQueue":
 		delete(l.queues, name)
 	case "GetQueueAttributes":
+		var got struct{ Attributes map[string]string }
+		if l.agedBy > 0 && json.Unmarshal(answer, &got) == nil {
+			add(got.Attributes, "CreatedTimestamp", -int(l.agedBy.Seconds()))
+			answer = encoded(got, answer)
+		}
 		if time.Since(q.countedAt) >= l.countLag {
 			q.counts, q.countedAt = answer, time.Now()
 		}
@@ -218,8 +227,12 @@ func (l *contractLayer) afterReceive(name string, q *layerQueue, list []map[stri
 	l.handedOut += len(list)
 	q.spared = l.fillsPrefetch && !strings.Contains(name, "-")
 	for _, m := range list {
+		system, _ := m["Attributes"].(map[string]any)
 		if l.uncounted {
-			delete(m["Attributes"].(map[string]any), "ApproximateReceiveCount")
+			delete(system, "ApproximateReceiveCount")
+		}
+		if sent, _ := strconv.ParseInt(fmt.Sprint(system["SentTimestamp"]), 10, 64); l.agedBy > 0 && sent <= l.agedAt.UnixMilli() {
+			system["SentTimestamp"] = fmt.Sprint(sent - l.agedBy.Milliseconds())
 		}
 	}
 	if l.happens(l.duplicate) {

@@ -20,7 +20,7 @@ func (s *testEnv) applyTerraform(t *testing.T, n broker.Needs) map[string]bool {
 	noError(t, err)
 	find := func(pattern, in string) [][]string { return regexp.MustCompile(pattern).FindAllStringSubmatch(in, -1) }
 	for _, queue := range find(`resource "aws_sqs_queue" "(.+)"`, script.Text) {
-		s.create(t, queue[1], nil)
+		s.create(t, queue[1], map[string]string{"MessageRetentionPeriod": "1209600"})
 	}
 	grants := map[string]bool{}
 	for _, statement := range find(`actions += (.*)\n +resources = (.*)`, script.Text) {

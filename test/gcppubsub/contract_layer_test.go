@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
@@ -48,6 +49,10 @@ type behaviour struct {
 
 	// validatesFirst refuses an invalid request before it looks at the resource or the permission. Google promises neither order.
 	validatesFirst bool
+
+	// The messages that were published before agedAt seem older by agedBy.
+	agedAt time.Time
+	agedBy time.Duration
 }
 
 // contractLayer applies a behaviour and Pub/Sub's limits to each call, and counts.
@@ -179,6 +184,10 @@ func (f *emulatorProxy) pullAs(ctx context.Context, b behaviour, random *rand.Ra
 	for _, m := range list {
 		if b.count != nil {
 			m.DeliveryAttempt = b.count(r.GetSubscription())
+		}
+		if published := m.GetMessage().GetPublishTime().AsTime(); published.Before(b.agedAt) {
+			m.Message = proto.CloneOf(m.GetMessage())
+			m.Message.PublishTime = timestamppb.New(published.Add(-b.agedBy))
 		}
 		if random.Float64() < b.duplicates {
 			answer.ReceivedMessages = append(answer.ReceivedMessages, m)

@@ -3,6 +3,7 @@ package gcppubsub
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,8 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 	"cloud.google.com/go/pubsub/v2/pstest"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -66,6 +69,8 @@ type subscriptionState struct {
 	out      map[string]outstandingMessage // by message id
 	streams  map[*flowControlledStream]bool
 	lastPull time.Time
+
+	retention *durationpb.Duration // if it is longer than pstest allows
 }
 
 // outstandingMessage is a message that was handed out.
@@ -103,14 +108,54 @@ func start(t testing.TB, opts ...pstest.ServerReactorOption) *emulatorProxy {
 func (f *emulatorProxy) CreateSubscription(ctx context.Context, sub *pubsubpb.Subscription) (*pubsubpb.Subscription, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	retention := takeLongRetention(sub)
 	made, err := f.SubscriberServer.CreateSubscription(ctx, sub)
 	if err == nil {
 		f.subs[sub.GetName()] = &subscriptionState{
 			topic: sub.GetTopic(), deadline: time.Duration(sub.GetAckDeadlineSeconds()) * time.Second,
 			live: map[string]bool{}, out: map[string]outstandingMessage{}, streams: map[*flowControlledStream]bool{},
+			retention: retention,
 		}
 	}
-	return made, err
+	return f.withRetention(made), err
+}
+
+// takeLongRetention returns a retention that Pub/Sub allows and pstest refuses, and gives sub a shorter one.
+func takeLongRetention(sub *pubsubpb.Subscription) (long *durationpb.Duration) {
+	if kept := sub.GetMessageRetentionDuration().AsDuration(); kept > 7*day && kept <= 31*day {
+		long = sub.GetMessageRetentionDuration()
+		sub.MessageRetentionDuration = durationpb.New(7 * day)
+	}
+	return long
+}
+
+// withRetention returns a clone of sub with its real retention. The proxy's lock is held.
+func (f *emulatorProxy) withRetention(sub *pubsubpb.Subscription) *pubsubpb.Subscription {
+	sub = proto.CloneOf(sub)
+	if s := f.subs[sub.GetName()]; s != nil && s.retention != nil {
+		sub.MessageRetentionDuration = s.retention
+	}
+	return sub
+}
+
+// GetSubscription implements pubsubpb.SubscriberServer.
+func (f *emulatorProxy) GetSubscription(ctx context.Context, r *pubsubpb.GetSubscriptionRequest) (*pubsubpb.Subscription, error) {
+	sub, err := f.SubscriberServer.GetSubscription(ctx, r) // outside the lock, since a test's reactor may wait
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.withRetention(sub), err
+}
+
+// UpdateSubscription implements pubsubpb.SubscriberServer.
+func (f *emulatorProxy) UpdateSubscription(ctx context.Context, r *pubsubpb.UpdateSubscriptionRequest) (*pubsubpb.Subscription, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	retention := takeLongRetention(r.GetSubscription())
+	sub, err := f.SubscriberServer.UpdateSubscription(ctx, r)
+	if s := f.subs[sub.GetName()]; s != nil && slices.Contains(r.GetUpdateMask().GetPaths(), "message_retention_duration") {
+		s.retention = retention
+	}
+	return f.withRetention(sub), err
 }
 
 // DeleteSubscription implements pubsubpb.SubscriberServer.

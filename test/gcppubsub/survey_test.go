@@ -51,7 +51,7 @@ func TestSurvey_tells_numbers_and_what_it_cannot_know(t *testing.T) {
 	s.openSession(t, queue)
 	s.publish(t, queue+"-parked", &broker.Message{Body: []byte("parked")})
 	v, seen = s.survey(t, queue)
-	if seen.Parked != 1 || seen.ParkedRetention != 7*24*time.Hour || seen.ParkedErr != nil {
+	if seen.Parked != 1 || seen.ParkedRetention != 31*day || seen.ParkedErr != nil {
 		t.Errorf("the survey is %+v", seen)
 	}
 	wantFindings(t, v, "HF128")

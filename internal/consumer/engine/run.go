@@ -168,6 +168,9 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 	if r, ok := session.(optional.Reserver); ok && decide.SuspectThreshold(s.policy) > 1 {
 		r.AllowReservations()
 	}
+	if r, ok := session.(optional.ParkedRenewer); ok {
+		r.RenewParked(s.mayDiscardAsSecret)
+	}
 	s.singleActive = newSingleActiveRules(c, s.caps) // for a queue that delivers to one consumer at a time
 	began := time.Now()
 	err = s.serve(ctx, cancelHandlers)

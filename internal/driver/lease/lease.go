@@ -113,6 +113,9 @@ type Config struct {
 
 	// MaxFetch is how many messages one request may ask for; 0 for any number.
 	MaxFetch int
+
+	// RenewParked keeps parked messages from expiring, until ctx ends. It is nil if the driver cannot.
+	RenewParked func(ctx context.Context, isSecret func(*broker.Message) bool)
 }
 
 // SafeDuration is how much of a lease can be relied on: network latency makes its exact start uncertain.

@@ -79,6 +79,21 @@ func (s *Session[T]) Start() {
 // Go runs f in a goroutine that [Session.Wait] waits for.
 func (s *Session[T]) Go(f func()) { s.goroutines.Go(f) }
 
+// RenewParked implements optional.ParkedRenewer.
+func (s *Session[T]) RenewParked(isSecret func(*broker.Message) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.config.RenewParked == nil || s.err != nil { // after the end, Wait may have begun
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	s.Go(func() { s.config.RenewParked(ctx, isSecret) })
+	s.Go(func() {
+		<-s.done
+		cancel()
+	})
+}
+
 // Capabilities implements [broker.Session].
 func (s *Session[T]) Capabilities() broker.Capabilities { return s.config.Capabilities }
 

@@ -230,7 +230,7 @@ func (s *leasedScan[M]) unseen(list []Received[M]) []Received[M] {
 		s.began = s.Now()
 	}
 	return slices.DeleteFunc(list, func(m Received[M]) bool {
-		sentLater := !first && m.Sent.After(s.began) // the first round counts whatever its timestamps say
+		sentLater := !first && m.arrival().After(s.began) // the first round counts whatever its timestamps say
 		if s.seen[m.ID] || sentLater {
 			return true
 		}

@@ -32,7 +32,14 @@ type Received[M any] struct {
 	Sent        time.Time // by the broker's clock
 	Sequence    string    // a decimal number that orders messages with the same Sent
 	LeasedAt    time.Time // by the local clock
+
+	// FirstSent is zero unless the message is a copy that has replaced an old one, so that it does not expire. It is then
+	// the Sent of the first, whose place among the other messages the copy takes.
+	FirstSent time.Time
 }
+
+// arrival returns when the message first came into its queue.
+func (m Received[M]) arrival() time.Time { return cmp.Or(m.FirstSent, m.Sent) }
 
 // LeaseQueue is a queue that shows a message only by leasing it. Each method makes one request with a timeout, from any
 // goroutine. Extend and Delete return a result for each receipt. Receipts whose error is a [broker.ErrUnreachable] are
@@ -100,7 +107,7 @@ func (l *Leases[M]) track(list []Received[M]) []Received[M] {
 func sortByAge[M any](list []Received[M]) []Received[M] {
 	slices.SortStableFunc(list, func(a, b Received[M]) int {
 		// Of two decimal numbers, the shorter is the smaller.
-		return cmp.Or(a.Sent.Compare(b.Sent), len(a.Sequence)-len(b.Sequence), cmp.Compare(a.Sequence, b.Sequence))
+		return cmp.Or(a.arrival().Compare(b.arrival()), len(a.Sequence)-len(b.Sequence), cmp.Compare(a.Sequence, b.Sequence))
 	})
 	return list
 }

@@ -122,26 +122,41 @@ func (j *job) carryRecordNote() (needsCopy bool) {
 	if j.note.number == 0 || !comesBack(d.Fate) {
 		return false
 	}
-	isRedelivery := d.Fate == broker.FateDelay && f.BrokerCounts
-	isPlainRelease := d.Fate == broker.FateRelease && !d.Stamped
-	isNew := j.note.number != j.deliveredNote()
+	isCarried := true // most outcomes have a copy anyway
 	switch {
 	case j.strict != nil, d.Kept, f.Oversize: // it waits in the consumer, or there is no room for the note
-	case !isRedelivery && !isPlainRelease: // it gets a copy anyway
-		return false
-	case isRedelivery && f.InGroup:
+		isCarried = false
+	case d.Fate == broker.FateDelay && f.BrokerCounts:
+		isCarried, needsCopy = j.carryThroughRedelivery()
+	case d.Fate == broker.FateRelease && !d.Stamped:
+		isCarried = j.carryThroughRelease()
+	}
+	if !isCarried {
+		j.session.consumer.notes.put(j.delivery.Message(), knownNote{number: j.note.number, failure: j.note.failure, staysHere: true})
+	}
+	return needsCopy
+}
+
+// carryThroughRedelivery deals with a retry on a broker that counts the attempts, and so normally makes no copy.
+func (j *job) carryThroughRedelivery() (isCarried, needsCopy bool) {
+	d, f := &j.decision, &j.facts
+	if f.InGroup {
 		d.Kept = j.keepable != nil && d.WholeWait() <= f.KeepableFor
-	case isPlainRelease && (f.Ordered || j.note.wantedCopy): // a copy would lose its position, or the broker has refused one
-	case isRedelivery && f.CanHold: // the copy waits in the hold queue
-		_, wasKept := j.delivery.(*keptDelivery) // then the broker's message may lack what deliveredNote has
-		return isNew || wasKept
-	case isPlainRelease && f.CanStamp && isNew:
-		d.Stamped = true
-		j.note.wantedCopy = true
+		return false, false
+	}
+	_, wasKept := j.delivery.(*keptDelivery) // then the broker's message may lack what deliveredNote has
+	isMissing := wasKept || j.note.number != j.deliveredNote()
+	return f.CanHold, f.CanHold && isMissing // the copy waits in the hold queue
+}
+
+// carryThroughRelease turns a plain release into a copy, if that is needed and possible.
+func (j *job) carryThroughRelease() bool {
+	if j.note.number == j.deliveredNote() || j.facts.Ordered || !j.facts.CanStamp || j.note.wantedCopy {
 		return false
 	}
-	j.session.consumer.notes.put(j.delivery.Message(), knownNote{number: j.note.number, failure: j.note.failure, staysHere: true})
-	return false
+	j.decision.Stamped = true
+	j.note.wantedCopy = true
+	return true
 }
 
 // beginInboxUse prepares the memo of a call of the BatchHandler. A message that may run again is alone in its batch.

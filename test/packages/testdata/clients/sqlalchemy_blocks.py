@@ -8,7 +8,6 @@ from itertools import count
 from clients import ON_MYSQL, url_for
 from holdfast_mq import (
     App,
-    Discard,
     add_to_outbox,
     add_to_outbox_async,
     atomic_session,

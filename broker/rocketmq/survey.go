@@ -4,6 +4,7 @@ package rocketmq
 // in a topic of their own. A report lists in Unknown what could not be found out.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,9 @@ func (b *Broker) Survey(ctx context.Context, names []string) (broker.Survey, err
 	return result, ctx.Err()
 }
 
+// defaultRetention is RocketMQ's default for fileReservedTime.
+const defaultRetention = 72 * time.Hour
+
 func (b *Broker) inspectSource(ctx context.Context, s *broker.SourceSurvey) error {
 	src, err := parseSource(s.Queue)
 	if err != nil {
@@ -56,7 +60,8 @@ func (b *Broker) inspectSource(ctx context.Context, s *broker.SourceSurvey) erro
 	}
 	s.Unknown = append(s.Unknown, "how many messages are with consumers, held or waiting for a retry: RocketMQ hides them")
 	s.Retention, err = b.retention(ctx, src)
-	s.ParkedRetention = s.Retention // a broker has one retention for all topics
+	// A broker has one retention for all topics. If it hides that, a false alarm is better than none.
+	s.ParkedRetention = cmp.Or(s.Retention, defaultRetention)
 	noteUnknown("how long messages are kept", err)
 	s.Oldest, err = b.oldestAge(ctx, queueRef{source: src})
 	noteUnknown("how old the oldest message is", err)

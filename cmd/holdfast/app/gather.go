@@ -69,6 +69,9 @@ type GatherConfig struct {
 	// nil.
 	Surveys *SurveyMemo
 
+	// ParkedAges lets repeated calls on SQS and Pub/Sub seldom read the parked queues for their age. It may be nil.
+	ParkedAges *ParkedAgeMemo
+
 	// Recount also checks the counters of a failure store against its rows, which takes a second for a million.
 	Recount bool
 

@@ -49,8 +49,9 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 	}
 	drained := drainedParkedQueues(ctx, b, &survey)
 	c.countDeadLetters(ctx, b, &survey)
+	ages := c.ParkedAges.ages(ctx, b, &survey, drained)
 	return func(f *doctor.Facts) {
-		f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
+		f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained, ParkedCopyAges: ages}
 		if whyIncomplete != "" {
 			f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+whyIncomplete)
 		}

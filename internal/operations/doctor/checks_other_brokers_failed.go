@@ -160,33 +160,49 @@ func groupByParkedBounds(sources []broker.SourceSurvey) (groups [][]*broker.Sour
 	return groups
 }
 
-// findExpiringParked finds a queue whose oldest parked message the broker will delete within [parkedExpiryWarning].
-func findExpiringParked(_ *Facts, s *broker.SourceSurvey) *Finding {
-	if !parkedExpiresSoon(s) {
+// findExpiringParked finds a queue whose oldest parked message the broker will soon delete.
+func findExpiringParked(f *Facts, s *broker.SourceSurvey) *Finding {
+	age, expiresSoon := parkedExpiry(f, s)
+	if !expiresSoon {
 		return nil
 	}
-	left := max(s.ParkedRetention-s.ParkedOldest, 0).Round(time.Minute)
-	return &Finding{
-		Severity: Error, Summary: fmt.Sprintf("the broker deletes the oldest parked message in %s", left),
-		Evidence: []string{fmt.Sprintf("%s parked, the oldest for %s; the broker keeps them for %s", count(int64(s.Parked), "message"), formatAge(s.ParkedOldest), formatAge(s.ParkedRetention))},
+	left := max(s.ParkedRetention-age, 0).Round(time.Minute)
+	found := &Finding{
+		Severity: Error, Summary: "the broker deletes the oldest parked message in " + formatAge(left),
+		Evidence: []string{fmt.Sprintf("it has been stored for %s; the broker keeps it for %s", formatAge(age), formatAge(s.ParkedRetention))},
 		Notice:   "nothing yet; after that nobody can replay it",
 		Remedy:   []string{"Save the parked messages:", "holdfast export --file parked.jsonl " + textfmt.ShellOperands(s.Queue), "Then replay or discard them."},
 	}
+	if left == 0 {
+		found.Summary = "the broker may delete the oldest parked message at any moment"
+	}
+	if s.Parked > 0 { // Pub/Sub gives no count
+		found.Evidence = append(found.Evidence, count(int64(s.Parked), "message")+" parked")
+	}
+	if _, isRenewable := f.Broker.ParkedCopyAges[s.Queue]; isRenewable {
+		found.Evidence = append(found.Evidence, "nothing has renewed it: that takes a running consumer, its grants on the parked queue, and the broker's longest retention")
+	}
+	return found
 }
 
-// parkedExpiryWarning is how long before a parked message expires somebody must be told.
-const parkedExpiryWarning = 24 * time.Hour
+// ParkedAlarmAge is the age from which somebody must be told that a parked message will expire: a quarter of its
+// retention before that, and at least a day. A consumer that renews messages does so at half, and so comes first.
+func ParkedAlarmAge(retention time.Duration) time.Duration {
+	return retention - max(retention/4, 24*time.Hour)
+}
 
-// parkedExpiresSoon reports whether the broker is about to delete a parked message.
-func parkedExpiresSoon(s *broker.SourceSurvey) bool {
-	expiryIsKnown := s.ParkedRetention > 0 && s.ParkedOldest > 0
-	timeLeft := s.ParkedRetention - s.ParkedOldest
-	return s.Parked > 0 && expiryIsKnown && timeLeft < parkedExpiryWarning
+// parkedExpiry returns for how long the broker has stored the oldest parked message, and whether it is about to delete it.
+func parkedExpiry(f *Facts, s *broker.SourceSurvey) (age time.Duration, soon bool) {
+	age, wasRead := f.Broker.ParkedCopyAges[s.Queue]
+	if !wasRead && s.Parked > 0 {
+		age = s.ParkedOldest
+	}
+	return age, s.ParkedRetention > 0 && age > 0 && age > ParkedAlarmAge(s.ParkedRetention)
 }
 
 // findParked reports the parked messages of a queue. They become a warning once the oldest is [Limits].ParkedAge old.
 func findParked(f *Facts, s *broker.SourceSurvey) *Finding {
-	if s.Parked <= 0 || parkedExpiresSoon(s) { // HF127 reports messages that expire soon
+	if _, expiresSoon := parkedExpiry(f, s); s.Parked <= 0 || expiresSoon { // HF127 reports messages that expire soon
 		return nil
 	}
 	severity := Info

@@ -76,6 +76,10 @@ type BrokerFacts struct {
 
 	// Drained lists the parked queues whose messages are moved into a failure store.
 	Drained []string
+
+	// ParkedCopyAges has, by source queue, how much of its retention the oldest parked message has used up. It is for
+	// SQS and Pub/Sub, where a survey has no age, and where consumers replace old parked messages by copies.
+	ParkedCopyAges map[string]time.Duration
 }
 
 // ServiceFacts holds one service's configuration, and the result of logging in with its credentials.

@@ -23,7 +23,7 @@ var (
 	aboutFailedMessages = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
 
 	// acuteChecks find work that has stopped, or is being lost. The others find what may go wrong one day.
-	acuteChecks = strings.Fields("HF034 HF039 HF040 HF042 HF047 HF049 HF129 HF131 HF132")
+	acuteChecks = strings.Fields("HF034 HF039 HF040 HF042 HF047 HF049 HF127 HF129 HF131 HF132")
 )
 
 // Of returns the warnings and errors of a report, in the short form for the list of incidents. vhost is that of the

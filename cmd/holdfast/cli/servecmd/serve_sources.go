@@ -99,6 +99,7 @@ func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
 // newGatherFunc returns the function with which the monitor polls the sources in cfg. moreQueues returns further queues
 // to examine, and may be nil.
 func newGatherFunc(cfg app.GatherConfig, moreQueues func() []string) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
+	cfg.ParkedAges = &app.ParkedAgeMemo{}
 	return func(ctx context.Context, previousSnapshot *management.Snapshot) (*doctor.Facts, error) {
 		cfg := cfg // each poll changes its own copy
 		cfg.Before = previousSnapshot

@@ -19,6 +19,7 @@ type Brake struct {
 	service *condition.Machine
 	window  *brake.Counter // the recent successes and failures
 	history brakeHistory   // is kept when the brake is released, since earlier retries are still under way
+	keys    recentKeys
 
 	// With Policy.BrakeProbesNew, the brake judges the service by new messages: those that have not failed before.
 	newestFailed bool          // the latest new message has failed
@@ -52,7 +53,7 @@ func (b *Brake) Review(p *Policy, f *Facts, d Decision, fingerprint string, now 
 	}
 	b.noteNewMessage(f, d)
 	if !b.isOn() && !b.service.PassesBrake(now) {
-		b.count(p, d, f.firstAttemptAt(p, now), fingerprint, now)
+		b.count(p, f, d, fingerprint, now)
 	}
 	if b.isOn() && d.Fate == broker.FatePark {
 		return withhold(f, d)
@@ -76,9 +77,9 @@ func (b *Brake) HeaderValue(p *Policy, d Decision, now time.Time) string {
 
 func (b *Brake) isOn() bool { return b.service.Halts().BrakedBy != "" }
 
-// count adds an outcome to the history and the window, and trips the brake if too many have failed. began is the time
-// of the message's first attempt, or zero if this is the first.
-func (b *Brake) count(p *Policy, d Decision, began time.Time, fingerprint string, now time.Time) {
+// count adds an outcome to the history and the window, and trips the brake if too many have failed.
+func (b *Brake) count(p *Policy, f *Facts, d Decision, fingerprint string, now time.Time) {
+	began := f.firstAttemptAt(p, now)
 	b.history.add(d.Fate, began, now)
 	switch {
 	case d.Fate == broker.FateDone, d.Fate == broker.FateDiscard: // these count as successes
@@ -88,7 +89,13 @@ func (b *Brake) count(p *Policy, d Decision, began time.Time, fingerprint string
 		return // enough of the messages that began at its time or later have succeeded
 	}
 	tooMany := b.window.Add(now, fingerprint)
-	if tooMany && (b.newestFailed || !p.BrakeProbesNew) { // with BrakeProbesNew, the latest new message must have failed too
+	if p.BrakeProbesNew { // the default brake
+		failsAgain := b.keys.add(f.Key, fingerprint != "", now, b.cfg.Window)
+		tooMany = tooMany && b.newestFailed // the latest new message must have failed too
+		// A secret message is discarded where another is parked, which no replay undoes.
+		tooMany = tooMany && (!failsAgain || f.Secret || b.keys.failedShare(now, b.cfg.Window) > b.cfg.Share)
+	}
+	if tooMany {
 		b.probeWait = minProbeWait
 		b.service.TripBrake(b.window.MostFrequent(), now)
 		b.window = brake.NewCounter(b.cfg) // failures from before a fix say nothing about the time after it

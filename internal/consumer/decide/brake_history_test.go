@@ -13,8 +13,8 @@ func TestTheBrakeRemembersADayWithoutAllocating(t *testing.T) {
 	b, now := NewBrake(brake.Config{Share: 0.5}.WithDefaults(), condition.New(condition.Config{})), time.Unix(1_700_000_000, 0)
 	pass := func(d time.Duration, fate broker.Fate) {
 		for end := now.Add(d); now.Before(end); now = now.Add(5 * time.Second) {
-			b.count(&Policy{}, Decision{Fate: fate}, time.Time{}, "", now)
-			b.count(&Policy{}, Decision{Fate: fate}, time.Time{}, "", now)
+			b.count(&Policy{}, &Facts{}, Decision{Fate: fate}, "", now)
+			b.count(&Policy{}, &Facts{}, Decision{Fate: fate}, "", now)
 		}
 	}
 	if n := testing.AllocsPerRun(12, func() { pass(2*time.Hour, broker.FateDone) }); n != 0 || cap(b.history.buckets) != maxHistoryBuckets {

@@ -78,6 +78,9 @@ type Settlement struct {
 	// Capture, and before the later ones of its key. It counts only for a delivery with [Facts].KeepsPlace.
 	InPlace bool
 
+	// MayRunEarly allows a hold in place to be cut short, because the handler has asked for no wait.
+	MayRunEarly bool
+
 	// Reply is published to the message's ReplyTo before a delivery with FateDone is
 	// acknowledged. If the subscription does not allow the address
 	// ([Subscription].ReplyTo), the outcome is [ErrUnsupported]. If nobody waits for the

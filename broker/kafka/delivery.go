@@ -47,6 +47,7 @@ type delivery struct {
 	flow      int        // session.flow when it was claimed, which counts the calls of Consume
 	claimedAt time.Time  // about
 	failure   *failure   // its earlier failures, if it has waited in place
+	heldUntil time.Time  // the end of its hold if it runs early, or else zero
 	mustPark  error      // see [broker.Facts]
 
 	// decode sets these before Receive returns the delivery, mostly while the commit that counts it is under way.
@@ -127,7 +128,7 @@ func (d *delivery) Message() *broker.Message { return d.message }
 func (d *delivery) Facts() broker.Facts {
 	return broker.Facts{
 		Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr,
-		KeepsPlace: d.keepsPlace(), MustPark: d.mustPark,
+		KeepsPlace: d.keepsPlace(), IsEarly: !d.heldUntil.IsZero(), MustPark: d.mustPark,
 	}
 }
 

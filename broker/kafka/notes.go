@@ -28,6 +28,9 @@ const (
 
 	// headerAnswers has, on a noteWake, the number of failures of the note that the operator has seen.
 	headerAnswers = envelopePrefix + "answers"
+
+	// headerEarly marks a hold that may be cut short, because the handler has asked for no wait.
+	headerEarly = envelopePrefix + "early"
 )
 
 type noteKind string
@@ -99,7 +102,8 @@ func (n note) failure(queue string, now time.Time) (f *failure, due time.Time) {
 		return nil, due
 	}
 	_, due = dueTime(n.raw, now)
-	return &failure{capture: c, isHeld: n.kind == noteHold}, due
+	_, mayRunEarly := lastHeader(n.raw.Headers, headerEarly)
+	return &failure{capture: c, mayRunEarly: mayRunEarly, isHeld: n.kind == noteHold}, due
 }
 
 // wakes reports whether an operator's note asks to end the wait after f, and not an earlier one.
@@ -116,6 +120,9 @@ func (s *session) noteOf(raw *kgo.Record, f *failure, due time.Time) *kgo.Record
 	}
 	out := newNote(s.topology.own[holdTopic].name, kind, positionOf(raw))
 	out.Headers = record{headers: out.Headers}.withCapture(f.capture).headers
+	if f.mayRunEarly {
+		out.Headers = appendHeader(out.Headers, headerEarly, "true")
+	}
 	if left := time.Until(due); left > 0 {
 		out.Headers = appendHeader(out.Headers, headerDelay, (left + time.Millisecond - 1).Milliseconds())
 	}

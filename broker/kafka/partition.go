@@ -46,6 +46,7 @@ type entry struct {
 	notes          []note // of an earlier owner, and the answers to those
 	isInherited    bool   // an earlier owner has delivered it, and its notes are not applied yet
 	isParkedByHand bool
+	isEarly        bool // it may run although it is not due
 
 	// The home of a copy is the partition that the failed record came from. A due copy is forwarded to the member that
 	// has that partition, so that it does not run at the same time as another record of its key.

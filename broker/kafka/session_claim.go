@@ -109,6 +109,9 @@ func (s *session) newDelivery(p *partition, e *entry) *delivery {
 	d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
 	d.claimedAt = s.commits.beganAt
 	d.failure = e.failure
+	if e.isEarly && e.due.After(d.claimedAt) {
+		d.heldUntil = e.due
+	}
 	d.mustPark = p.parkReason(e)
 	d.topic = cmp.Or(e.home.topic, p.topic) // only a copy has a home, the partition that the failed record came from
 	s.deliveries.add(d)
@@ -125,7 +128,7 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 		return stop
 	case s.notes.awaitsNotes(p, e, now): // they may set e.due
 		return stop
-	case e.due.After(now):
+	case e.due.After(now) && !e.isEarly:
 		s.commits.wakeBy(e.due)
 		return p.whenDue(e, now) // stop, or skip if a copy with a shorter delay may wait behind e
 	case s.holds.awaitsLookAhead(p, now): // first check whether an operator has removed this held copy

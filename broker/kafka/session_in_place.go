@@ -18,6 +18,8 @@ import (
 type failure struct {
 	capture *broker.Capture
 	isHeld  bool
+
+	mayRunEarly bool // see session_early.go
 }
 
 // keepsPlace reports whether the record waits in place if it fails. A key that only names the kind of event does not
@@ -46,7 +48,8 @@ func (d *delivery) asCopy() *kgo.Record {
 func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 	s := d.session
 	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
-	due := time.Now().Add(s.copyDelay(set))
+	f.mayRunEarly = f.isHeld && set.MayRunEarly
+	due := d.nextDue(f, s.copyDelay(set))
 	s.copies.add(s.noteOf(d.raw, f, due), s.copyBatchSize(), func(err error) {
 		s.warnIfUnnoted(err)
 		d.wait(f, due, done)
@@ -79,7 +82,7 @@ func (d *delivery) wait(f *failure, due time.Time, done func(error)) {
 
 // block makes e wait until due, and the later records of its key until e is settled.
 func (p *partition) block(e *entry, f *failure, due time.Time) {
-	e.failure, e.due = f, due
+	e.failure, e.due, e.isEarly = f, due, false
 	if e.isParkedByHand { // while it was running
 		e.due = time.Time{}
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -147,8 +148,37 @@ func TestInPlace_a_held_record_is_listed_and_a_replay_wakes_it(t *testing.T) {
 		isFixed.Store(true)
 		s.sift("hold", broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}})
 		s.awaitCommit(4)
-		if calls, left := s.bodies(), s.sift("hold", broker.Action{}); len(calls) != 6 || len(left) > 0 {
-			s.Errorf("the calls are %q, and %d are held", calls, len(left))
+		if done, left := s.count(holdfast.EventDone), s.sift("hold", broker.Action{}); done != 4 || len(left) > 0 {
+			s.Errorf("%d are done, and %d held", done, len(left))
+		}
+	})
+}
+
+func TestInPlace_one_early_success_wakes_all_that_asked_for_no_wait(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		const keys = 50 // one at a time, they would outlast the test's patience
+		s.publish("busy-0", "busy-1")
+		for key := range keys {
+			s.publish(strconv.Itoa(key)+"-0", strconv.Itoa(key)+"-1")
+		}
+		var isFixed atomic.Bool
+		conf := holdfast.ConsumerConfig{Policy: holdfast.Policy{Ladder: []time.Duration{}, Hold: time.Hour}, Handler: func(_ context.Context, m *holdfast.Message) error {
+			switch {
+			case strings.HasPrefix(string(m.Body), "busy"):
+				return holdfast.Busy(errFail, 30*time.Minute)
+			case !isFixed.Load():
+				return holdfast.Hold(errFail)
+			}
+			return nil
+		}}
+		stop := s.start(conf)
+		s.eventually("all are held", func() bool { return len(s.sift("hold", broker.Action{})) == keys+1 })
+		stop() // the notes must say which may run early
+		isFixed.Store(true)
+		s.start(conf)
+		s.await(holdfast.EventDone, 2*keys)
+		if busy := slices.DeleteFunc(s.bodies(), func(body string) bool { return !strings.HasPrefix(body, "busy") }); len(busy) != 1 {
+			s.Errorf("the busy service got the calls %q", busy)
 		}
 	})
 }

@@ -36,7 +36,8 @@ const (
 // decision settles it without a call. since is when the consumer began to wait for this probe.
 func (b *Brake) AdmitProbe(p *Policy, f *Facts, since, now time.Time) (d Decision, isProbe bool) {
 	d = Admit(p, f) // the checks for every delivery, which may settle it without a call
-	if d.Action == Run && mayPostpone(p, f) && !f.isNew() {
+	// Early runs are rare enough, and if all keys are blocked no new message comes.
+	if d.Action == Run && mayPostpone(p, f) && !f.isNew() && !f.EarlyRun {
 		awaitsNew := now.Sub(since) < quietTime && !b.hasJustReturned() // a new message may still come
 		tooSoon := awaitsNew || now.Sub(b.oldProbeAt) < b.cfg.Probe     // or the last old probe is too recent
 		// If the last old probe proved nothing (oldIgnored), this one replaces it at once.

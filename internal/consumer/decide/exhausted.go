@@ -3,6 +3,8 @@ package decide
 // A message that has failed its last attempt is either bad, or the victim of a broken service. A bad message is parked:
 // it moves to a queue for a person. By default, a possible victim is held, up to Policy.Laps times. So that people
 // still see the error, one victim of each error, for up to a few errors, is parked as a sample.
+//
+// Parking a message that keeps its place lets the rest of its key pass it. So it is never a sample.
 
 import (
 	"github.com/holdfast-mq/holdfast/broker"
@@ -13,7 +15,7 @@ import (
 func (c *call) exhausted() Decision {
 	p, f := c.policy, c.facts
 	parked := Park(f, broker.ReasonExhausted)
-	if !f.fitsHold() || f.Lap >= p.Laps { // it cannot be held, or has had all its holds
+	if !f.fitsHold() || c.lapsUsed() >= p.Laps { // it cannot be held, or has had all its holds
 		return parked
 	}
 	held := c.hold()
@@ -28,7 +30,7 @@ func (c *call) exhausted() Decision {
 	if c.result.Cause == Crashed {
 		held.Crashes = min(f.Crashes, SuspectThreshold(p)) // a suspect still runs alone after its hold
 	}
-	if f.Secret || !c.service.NeedsSample(f.Fingerprint, c.now) { // parking a secret would discard it
+	if f.Secret || f.KeepsPlace || !c.service.NeedsSample(f.Fingerprint, c.now) { // parking a secret would discard it
 		return held
 	}
 	if c.mustRunAlone(parked) { // it failed in a batch, so the error may be another message's
@@ -56,7 +58,9 @@ func (c *call) serviceMayBeAtFault() bool {
 		return false
 	}
 	failedAt := f.FailedAt
-	if f.BrokerCounts && (f.Lap == 0 || f.Attempt > f.BaseAttempt) {
+	if f.KeepsPlace { // it blocks its key, so on a quiet queue nothing may have come since its last failure
+		failedAt = f.firstAttemptAt(p, c.now)
+	} else if f.BrokerCounts && (f.Lap == 0 || f.Attempt > f.BaseAttempt) {
 		// This retry was a redelivery, which records no time. Assume that it waited for the backoff's last delay.
 		failedAt = c.now.Add(-p.Ladder[len(p.Ladder)-1])
 	}

@@ -48,6 +48,7 @@ type Facts struct {
 	ID         string
 	Key        string // the ordering key, or else the id
 	Ordered    bool   // the consumer's setting OrderBy, or the broker's own key, gives it a position in an order
+	KeepsPlace bool   // it waits for a retry or a hold ahead of the rest of its key
 	Secret     bool   // it contains secrets, so it is discarded where it would be parked
 	Oversize   bool   // the headers are too large for a delayed or held copy
 	Unreadable bool   // no handler may get it, as when the client library could not decode it
@@ -89,7 +90,7 @@ type Facts struct {
 	NewError     bool          // on the last attempt: the error differs from the previous one
 	Alone        bool          // its calls get a batch of their own
 	WaitsInPlace bool          // it waits inside the consumer for an outage to end
-	EarlyRun     bool          // a strict order runs it before its hold is over, to test the service
+	EarlyRun     bool          // it was held in its place, and runs before that hold is over, to test the service
 	OutOfTime    bool          // there is no time for another try
 	HandingOver  bool          // the consumer is leaving its Kafka group, because it cannot work
 	Stopping     bool          // the consumer stops and its grace period is over: a failure proves nothing
@@ -107,7 +108,7 @@ func NewFacts(m *broker.Message, known *broker.Facts, caps *broker.Capabilities,
 		ID: m.ID, Key: m.OrderingKey, Ordered: caps.Order == broker.OrderKey && m.OrderingKey != "",
 		Attempt: max(m.Attempt, 1), BaseAttempt: 1, Lap: m.Lap, Crashes: known.Crashes,
 		Unstamped: known.Unstamped && caps.Stamp, Oversize: known.Oversize, Unreadable: known.Unreadable != nil,
-		MustPark:     known.MustPark != nil,
+		MustPark: known.MustPark != nil, KeepsPlace: known.KeepsPlace, EarlyRun: known.IsEarly,
 		BrokerCounts: caps.Attempts, CanDelay: caps.Delay, CanHold: caps.Hold, CanStamp: caps.Stamp,
 		ReleaseCounts: !caps.FreeRelease,
 	}

@@ -211,11 +211,7 @@ func (c *call) holds() bool {
 // hold holds the message, or parks it if it cannot be held.
 func (c *call) hold() Decision {
 	f := *c.facts // a copy, since its Lap may change
-	// A strict order may run a held message before its hold is over. If the result is again a hold, the message
-	// continues that lap: this cancels the d.Lap++ below.
-	if f.EarlyRun && c.holds() && !c.result.AsksForWait() {
-		f.Lap--
-	}
+	f.Lap = c.lapsUsed()
 	switch {
 	case f.Lap >= c.policy.Laps:
 		return Park(&f, broker.ReasonLapsExhausted)
@@ -228,6 +224,16 @@ func (c *call) hold() Decision {
 	d.Wait = c.policy.Hold
 	d.Lap++
 	return d
+}
+
+// lapsUsed returns how many holds the message has behind it. If it runs early and is held again, it continues the hold
+// that is under way.
+func (c *call) lapsUsed() int {
+	f := c.facts
+	if f.EarlyRun && (c.holds() || f.KeepsPlace) && !c.result.AsksForWait() {
+		return f.Lap - 1
+	}
+	return f.Lap
 }
 
 // retry chooses between another try, a retry, and the end of the message's attempts.

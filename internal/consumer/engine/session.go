@@ -43,6 +43,7 @@ type consumerSession struct {
 
 	due    dueRetries   // retries that have waited in the consumer
 	strict *strictQueue // makes messages wait for earlier ones of their key; nil without StrictOrder
+	early  earlyRuns
 }
 
 // serve dispatches deliveries until the session ends, a settlement cannot be
@@ -60,6 +61,7 @@ func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.Canc
 	if s.consumer.cfg.StrictOrder {
 		s.strict = newStrictQueue(s)
 	}
+	s.startEarlyRuns()
 	s.consumer.session.Store(s)
 	d := newDispatcher(s)
 	dispatched := make(chan struct{})

@@ -38,7 +38,7 @@ func (j *job) settle() {
 		j.keep(j.settleStart) // schedules the next attempt
 		return
 	}
-	settlement := broker.Settlement{Fate: j.decision.Fate, InPlace: j.driverFacts.KeepsPlace}
+	settlement := broker.Settlement{Fate: j.decision.Fate, InPlace: j.driverFacts.KeepsPlace, MayRunEarly: j.mayRunEarly()}
 	now := time.Now()
 	switch settlement.Fate {
 	case broker.FateDone:
@@ -85,6 +85,7 @@ func (j *job) onSettled(err error) {
 		s.consumer.timeouts.recordSettled(j.facts.Took) // the broker's own timeout allows a call this long
 		j.reportReplayOutcome()                         // before recordFate, after which the session may end
 		j.reportParked()
+		j.wakeHeldAfterSuccess()
 		j.recordFate(j.decision.Fate)
 		j.emitFate()
 	case errors.Is(err, broker.ErrRefused), errors.Is(err, broker.ErrUnrouted):

@@ -11,6 +11,15 @@ type KeepableDelivery interface {
 	Keep()
 }
 
+// HeldInPlace is a session whose held messages can wait ahead of the rest of their keys. It delivers those with
+// Settlement.MayRunEarly before their time on request, with Facts.IsEarly. If one is then held again without a further
+// lap, its old hold goes on.
+type HeldInPlace interface {
+	// RunOneEarly chooses the one whose last call is the longest ago, unless an earlier choice has yet to run.
+	RunOneEarly()
+	RunAllEarly()
+}
+
 // CopyRouter is a session that knows who can read a message that it has put back on its queue by publishing a copy.
 type CopyRouter interface {
 	// CopiesArePrivate is true if only Holdfast's consumers get the copy, whereas another client could get a released

@@ -93,7 +93,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 			page.Expired += int64(g.Count)
 		}
 		if g.Holding > 0 { // failed rows that hold back later rows with their ordering key
-			page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is strict, so the rows behind %s wait until you publish the failed ones again. "+
+			page.Warnings = append(page.Warnings, fmt.Sprintf("in destination %q, the rows behind %s wait until you publish the failed ones again. "+
 				"To give up their order instead: holdfast outbox release",
 				g.Destination, textfmt.Amount(int64(g.Holding), "failed row")))
 		}

@@ -154,9 +154,9 @@ func failedOutcome(route Route, row *store.Row, outcome store.Outcome) store.Out
 	if maybeSent && outcome.Class != store.ClassUnknown { // with that class, the text says so already
 		outcome.Error += ". But it was sent, and some queues may have it"
 	}
-	// On a strict route, the later rows wait (Holds). But an expired row can never be published, so there is no point
-	// in waiting for it.
-	outcome.Holds = route.Strict && outcome.Class != store.ClassExpired
+	// Waiting keeps no order if the row can never be published, or if later rows have been published already.
+	inOrder := row.OrderingKey != "" && row.Headers[store.HeaderOvertaken] == "" && row.Headers[store.HeaderRepublished] == ""
+	outcome.Holds = outcome.Class != store.ClassExpired && (route.Strict || route.keepsOrder() && inOrder)
 	return outcome
 }
 

@@ -16,6 +16,12 @@ func TestDecide(t *testing.T) {
 	again := Route{InFlight: 1, Refusals: 3}
 	strict := Route{InFlight: 1, Refusals: 3, Strict: true}
 	leave := store.Row{Entry: store.Entry{Leave: true}}
+	keyed := func(headers map[string]string) store.Row {
+		return store.Row{Entry: store.Entry{OrderingKey: "k", Headers: headers}}
+	}
+	overtaken := keyed(map[string]string{store.HeaderOvertaken: "true"})
+	invalid := store.Outcome{State: store.Failed, Class: store.ClassInvalid}
+	blocking := store.Outcome{State: store.Failed, Class: store.ClassInvalid, Holds: true}
 	say := func(class error) error { return fmt.Errorf("the broker said: %w", class) }
 	tests := map[string]struct {
 		route Route
@@ -32,9 +38,15 @@ func TestDecide(t *testing.T) {
 			say(broker.ErrPermission),
 			store.Outcome{State: store.Failed, Class: store.ClassPermission, Refused: true, Holds: true},
 		},
-		"invalid":     {again, store.Row{}, say(broker.ErrConfig), store.Outcome{State: store.Failed, Class: store.ClassInvalid}},
-		"unsupported": {strict, store.Row{}, say(broker.ErrUnsupported), store.Outcome{State: store.Failed, Class: store.ClassInvalid, Holds: true}},
-		"expired":     {strict, store.Row{}, errExpired, store.Outcome{State: store.Failed, Class: store.ClassExpired}},
+		"invalid":               {again, store.Row{}, say(broker.ErrConfig), store.Outcome{State: store.Failed, Class: store.ClassInvalid}},
+		"unsupported":           {strict, store.Row{}, say(broker.ErrUnsupported), store.Outcome{State: store.Failed, Class: store.ClassInvalid, Holds: true}},
+		"expired":               {strict, store.Row{}, errExpired, store.Outcome{State: store.Failed, Class: store.ClassExpired}},
+		"failed, with a key":    {again, keyed(nil), broker.ErrConfig, blocking},
+		"expired, with a key":   {again, keyed(nil), errExpired, store.Outcome{State: store.Failed, Class: store.ClassExpired}},
+		"may be overtaken":      {Route{Overtake: true}, keyed(nil), broker.ErrConfig, invalid},
+		"was overtaken":         {again, overtaken, broker.ErrConfig, invalid},
+		"was overtaken, strict": {strict, overtaken, broker.ErrConfig, blocking},
+		"was published before":  {again, keyed(map[string]string{store.HeaderRepublished: "1"}), broker.ErrConfig, invalid},
 		"refused": {
 			again,
 			store.Row{Refusals: 1},

@@ -254,7 +254,7 @@ var relayTests = map[string]func(*relayFixture){
 		}
 		b.end()
 	},
-	"fails_an_unknown_outcome_that_is_left_for_a_human_and_lets_those_behind_go": func(b *relayFixture) {
+	"fails_an_unknown_outcome_that_is_left_for_a_human_and_keeps_those_behind": func(b *relayFixture) {
 		b.add("orders", "a", 3, func(m *Message) { m.Leave = true })
 		b.broker.answer = func(s sentMessage) error {
 			if s.body == "1" {
@@ -264,9 +264,9 @@ var relayTests = map[string]func(*relayFixture){
 		}
 		b.start()
 		advanceTime(time.Minute)
-		b.wantStates(map[string]int{"orders published": 2, "orders failed unknown": 1})
-		if n := len(b.broker.log()); n != 3 {
-			b.Errorf("%d publications, want 3", n)
+		b.wantStates(map[string]int{"orders published": 1, "orders failed unknown": 1, "orders pending": 1})
+		if n := len(b.broker.log()); n != 2 {
+			b.Errorf("%d publications, want 2", n)
 		}
 		if r := b.rows.row(1); !strings.HasSuffix(r.Error, store.Doubt) || b.count(RelayFailed) != 1 {
 			b.Errorf("%d events, want 1; the row's error is %q", b.count(RelayFailed), r.Error)
@@ -282,7 +282,7 @@ var relayTests = map[string]func(*relayFixture){
 			}
 			return nil
 		}
-		b.start(func(c *RelayConfig) { c.Default.Refusals = 5 })
+		b.start(func(c *RelayConfig) { c.Default = Route{Refusals: 5, Overtake: true} })
 		advanceTime(3 * time.Second)
 		b.wantStates(map[string]int{"orders pending": 2, "orders pending unrouted": 1, "orders published": 3})
 		advanceTime(time.Minute)
@@ -311,7 +311,7 @@ var relayTests = map[string]func(*relayFixture){
 		}
 		b.end()
 	},
-	"a_strict_route_stops_the_key_of_a_failed_row": func(b *relayFixture) {
+	"a_failed_row_stops_its_key": func(b *relayFixture) {
 		b.add("orders", "a", 3)
 		b.broker.answer = func(s sentMessage) error {
 			if s.body == "1" {
@@ -319,7 +319,7 @@ var relayTests = map[string]func(*relayFixture){
 			}
 			return nil
 		}
-		b.start(func(c *RelayConfig) { c.Routes = map[string]Route{"orders": {Strict: true}} })
+		b.start()
 		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 1, "orders failed invalid": 1, "orders pending": 1})
 		b.end()
@@ -523,8 +523,8 @@ var relayTests = map[string]func(*relayFixture){
 		}
 		b.start(func(c *RelayConfig) { c.Default.Refusals = 4 })
 		advanceTime(time.Minute)
-		b.wantStates(map[string]int{"full failed refused": 1, "full published": 1})
-		if got, want := b.broker.bodies("key.a"), []string{"0", "0", "0", "0", "1"}; !slices.Equal(got, want) {
+		b.wantStates(map[string]int{"full failed refused": 1, "full pending": 1})
+		if got, want := b.broker.bodies("key.a"), []string{"0", "0", "0", "0"}; !slices.Equal(got, want) {
 			b.Errorf("published %v, want %v", got, want)
 		}
 		b.end()

@@ -384,7 +384,8 @@ type Outbox interface {
 
 	// Rearm retries Failed rows: it changes them to Pending, clears their confirmed keys and their refusals, and
 	// returns how many there were. If the broker has a row, or may have it ([Row.MaybeSent]), the row is published as a
-	// marked repetition. Rows that wait behind it keep waiting until it is published.
+	// marked repetition. Rows that wait behind it keep waiting until it is published. A row whose ordering key has
+	// gone on without it gets the header [HeaderOvertaken].
 	Rearm(ctx context.Context, f Filter) (int, error)
 
 	// Republish changes published rows to Pending, so that they are published once more as marked repetitions, and
@@ -470,6 +471,10 @@ type Blocker struct {
 	Age         time.Duration
 	Query       string // its last statement, cut at 200 characters, without its values
 }
+
+// HeaderOvertaken is the header by which a relay knows that a retried row has lost its place among the rows of its
+// ordering key. If it fails again, they need not wait for it. The relay does not publish this header.
+const HeaderOvertaken = "x-holdfast-outbox-overtaken"
 
 // HeaderRepublished is the header that [Outbox.Republish] sets. Some brokers drop a message whose id they have seen
 // recently. Their drivers include this header's value in that id, so that the repetition gets through. They know it as

@@ -30,7 +30,9 @@ type StoreOptions = {
   prefix?: string | undefined;
   /** false leaves the outbox to another process. */
   relay?: boolean | undefined;
-  /** For these exchanges, a failed row stops the later rows with the same ordering key. */
+  /** For these exchanges, rows do not wait for a failed row with their ordering key. */
+  overtake?: readonly string[] | undefined;
+  /** For these exchanges, rows wait even for a failed row that they have overtaken before. */
   strict?: readonly string[] | undefined;
   /** For these exchanges, a row that no queue takes counts as published. */
   optional?: readonly string[] | undefined;

@@ -57,6 +57,10 @@ func (s *Store) Row(ctx context.Context, id string) (store.Row, error) {
 	return get(ctx, s, store.Text(id)+" in the outbox", scanRow, `SELECT `+rowColumns+`, payload FROM {outbox} WHERE `+hasID([]string{id}))
 }
 
+// headersAsJSON is the column headers for the JSON functions, which need text and not bytes. Headers that are NULL or no
+// JSON become an empty object.
+const headersAsJSON = `IF(JSON_VALID(CONVERT(headers USING utf8mb4)), CONVERT(headers USING utf8mb4), JSON_OBJECT())`
+
 // Rearm implements [store.Outbox]. It makes failed rows pending again.
 //
 // A row is published under each of its routing keys, and the column confirmed has a bit for each key that the broker
@@ -65,6 +69,7 @@ func (s *Store) Row(ctx context.Context, id string) (store.Row, error) {
 func (s *Store) Rearm(ctx context.Context, f store.Filter) (int, error) {
 	return s.updateRows(ctx, "re-arming", rowsWhere(f, store.Failed), "state = 'failed'",
 		`SET unknowns = unknowns + (confirmed <> 0)`,
+		`SET headers = IF(ordering_key = '' OR holds, headers, JSON_SET(`+headersAsJSON+`, '$."`+store.HeaderOvertaken+`"', 'true'))`,
 		`SET state = 'pending', due_at = NULL, confirmed = 0, refusals = 0, relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL`)
 }
 
@@ -78,12 +83,10 @@ func (s *Store) Release(ctx context.Context, f store.Filter) (int, error) {
 // earlier publication in unknowns, and copies that count into a header, so that a broker does not drop the message as a
 // duplicate.
 func (s *Store) Republish(ctx context.Context, f store.Filter) (int, error) {
-	// The column is binary, and the JSON functions need text. Headers that are NULL or no JSON are replaced by an empty
-	// object. CONCAT turns the count into a string.
-	const headers = `CONVERT(headers USING utf8mb4)`
+	// CONCAT turns the count into a string.
 	return s.updateRows(ctx, "publishing again", rowsWhere(f, store.Published), "state = 'published' AND COALESCE(expires_at > UTC_TIMESTAMP(6), TRUE)",
 		`SET state = 'pending', due_at = NULL, published_at = NULL, confirmed = 0, refusals = 0, unknowns = unknowns + 1`,
-		`SET headers = JSON_SET(IF(JSON_VALID(`+headers+`), `+headers+`, JSON_OBJECT()), '$."`+store.HeaderRepublished+`"', CONCAT(unknowns))`)
+		`SET headers = JSON_SET(`+headersAsJSON+`, '$."`+store.HeaderRepublished+`"', CONCAT(unknowns))`)
 }
 
 // updateRows applies SET clauses to the rows of w that meet a condition, and skips locked rows. Each clause is a

@@ -88,7 +88,9 @@ WHERE seq = ANY(ARRAY(SELECT seq FROM {Outbox} o %s FOR UPDATE SKIP LOCKED))`
 // the broker has already confirmed a row under some of them, unknowns grows by one, because those get a duplicate.
 func (s *Store) Rearm(ctx context.Context, f store.Filter) (int, error) {
 	return s.updateRows(ctx, "re-arming", dialect.Rows(f, "o.state = 'failed'"), `state = 'pending', due_at = statement_timestamp(), confirmed = 0, refusals = 0, unknowns = unknowns + (confirmed <> 0)::int,
-		relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL`)
+		relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL,
+		headers = CASE WHEN ordering_key = '' OR holds THEN headers
+			ELSE coalesce(headers, jsonb_build_object()) || jsonb_build_object('`+store.HeaderOvertaken+`', 'true') END`)
 }
 
 // Release implements [store.Outbox]. It clears the column holds, so that the later rows of an ordering key no longer

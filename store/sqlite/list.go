@@ -35,7 +35,9 @@ func (s *Store) Row(ctx context.Context, id string) (store.Row, error) {
 // duplicate.
 func (s *Store) Rearm(ctx context.Context, f store.Filter) (int, error) {
 	return s.updateRows(ctx, "re-arming", f, "state = 'failed'", `state = 'pending', due_at = {now}, confirmed = 0, refusals = 0, unknowns = unknowns + (confirmed <> 0),
-		relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL`)
+		relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL,
+		headers = CASE WHEN ordering_key = '' OR holds OR NOT json_valid(coalesce(headers, json_object())) THEN headers
+			ELSE json_set(coalesce(headers, json_object()), '$."`+store.HeaderOvertaken+`"', 'true') END`)
 }
 
 // Release implements [store.Outbox]. It clears the column holds, so that the later rows of an ordering key no longer

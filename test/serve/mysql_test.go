@@ -84,7 +84,7 @@ func TestMySQL_a_relay_is_idle_while_rows_wait_behind_a_failed_one(t *testing.T)
 		h, _ := newMySQLHost(t, "DATABASE_URL="+m.URL)
 		h.run(testenv.ExitOK, "migrate")
 		m.SQL(t, "BEGIN;"+addUnrouted+addUnrouted+"COMMIT")
-		h.run(testenv.ExitOK, "relay --strict amq.topic --refusals 1 --until-idle 3s", "published 0, failed 1")
+		h.run(testenv.ExitOK, "relay --refusals 1 --until-idle 3s", "published 0, failed 1")
 	})
 }
 

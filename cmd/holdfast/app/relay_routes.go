@@ -9,9 +9,8 @@ import (
 // RelayRoutes says how an outbox relay publishes to each destination (an exchange, topic or stream), in the form that
 // flags and settings have. The fields set those of the same names in [outbox.Route].
 type RelayRoutes struct {
-	// Strict lists the destinations where a failed row stops the later rows of its key, and Optional those that may
-	// have no subscriber. An entry may list several, with commas.
-	Strict, Optional []string
+	// These list destinations. An entry may list several, with commas.
+	Overtake, Strict, Optional []string
 
 	Declare bool // creates each destination that is missing
 }
@@ -31,6 +30,7 @@ func (r RelayRoutes) ApplyTo(cfg *outbox.RelayConfig) {
 			}
 		}
 	}
+	updateRoutes(r.Overtake, func(route *outbox.Route) { route.Overtake = true })
 	updateRoutes(r.Strict, func(route *outbox.Route) { route.Strict = true })
 	updateRoutes(r.Optional, func(route *outbox.Route) { route.Optional = true })
 }

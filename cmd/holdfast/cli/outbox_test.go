@@ -272,20 +272,22 @@ func TestOutbox_changes_the_rows_that_it_asked_about(t *testing.T) {
 }
 
 // failStrictly lets two rows for the default exchange fail. Only the second has an ordering key to hold.
-func failStrictly(t *testing.T) *fake {
+func failStrictly(t *testing.T, flags ...string) *fake {
 	t.Helper()
 	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "", "nobody.listens", 2)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET ordering_key = 'k' WHERE id = ?`, rowID+"1"); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("relay", "--strict", "", "--refusals", "1", "--until-idle", "100ms"), cmdutil.ExitOK, "failed 2")
+	f.want(f.run(append([]string{"relay", "--refusals", "1", "--until-idle", "100ms"}, flags...)...), cmdutil.ExitOK, "failed 2")
 	return f
 }
 
 func TestTheDefaultExchangeCanBeStrict(t *testing.T) {
 	f := failStrictly(t)
 	f.want(f.run("outbox", "status"), cmdutil.ExitOK, "the default exchange: the rows behind 1 row")
+	f = failStrictly(t, "--overtake", "")
+	f.want(f.run("outbox", "release", "--all", "--dry-run"), cmdutil.ExitOK, "would release 0 rows")
 }
 
 func TestReleaseTakesTheRowsThatItCounts(t *testing.T) {

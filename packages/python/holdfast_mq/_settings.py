@@ -37,7 +37,8 @@ class StoreSettings(TypedDict, total=False):
     schema: str | None
     prefix: str | None
     relay: bool | None
-    strict: Texts | None  # for these exchanges, a failed row stops the later rows with the same ordering key
+    overtake: Texts | None  # for these exchanges, rows do not wait for a failed row with their ordering key
+    strict: Texts | None  # for these exchanges, rows wait even for a failed row that they have overtaken before
     optional: Texts | None  # for these exchanges, a row that no queue takes counts as published
     declare: bool | None
     prune: str | Texts | None  # prunes the inbox's records of these names, which the handlers give to `once`

@@ -50,7 +50,7 @@ func newOutboxRelease(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command
 	cmd := &cobra.Command{
 		Use:   "release [ID…]",
 		Short: "Publish the rows that wait behind failed ones",
-		Long: "On a strict destination (holdfast relay --strict) a failed row stops the rows with the same\n" +
+		Long: "Unless it has expired, a failed row stops the later rows with the same destination and\n" +
 			"ordering key. Release lets them go on without it. The row itself stays failed. If you rearm it\n" +
 			"later, it is published after them.",
 		Example: "  holdfast outbox release 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f",

@@ -41,14 +41,15 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 			"marked as a repetition. If the event's definition leaves that to a person, the row fails instead\n" +
 			"(holdfast outbox list --class unknown).\n\n" +
 			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
-		Example: "  holdfast relay\n  holdfast relay --strict payments --listen 127.0.0.1:9001",
+		Example: "  holdfast relay\n  holdfast relay --optional audit --listen 127.0.0.1:9001",
 		Args:    cmdutil.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
 	}
 	f.store.Add(cmd)
 	flags := cmd.Flags()
 	config := &f.config
-	flags.StringArrayVar(&f.routes.Strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
+	flags.StringArrayVar(&f.routes.Overtake, "overtake", nil, "rows for this `DESTINATION` do not wait for a failed row with their ordering key (repeatable); '' is the default exchange")
+	flags.StringArrayVar(&f.routes.Strict, "strict", nil, "rows for this `DESTINATION` wait even for a failed row that they have overtaken before (repeatable)")
 	flags.StringArrayVar(&f.routes.Optional, "optional", nil, "the events of this `EXCHANGE` may have no subscriber: a row that no queue takes counts as published (repeatable)")
 	flags.BoolVar(&f.routes.Declare, "declare", false, "create the exchanges that rows name, if they are missing")
 	flags.IntVar(&config.Default.InFlight, "in-flight", 1, "rows of one ordering key to publish at once; more than 1 is faster, but the order is lost if the broker refuses a row")

@@ -33,6 +33,7 @@ func ReadSidecarStore(v settings.Value) *SidecarStore {
 		"schema":       func(v settings.Value) { db.Schema = v.Text() },
 		"prefix":       func(v settings.Value) { db.Prefix = v.Text() },
 		"relay":        func(v settings.Value) { s.runsRelay = v.Bool() },
+		"overtake":     func(v settings.Value) { s.routes.Overtake = v.Texts() },
 		"strict":       func(v settings.Value) { s.routes.Strict = v.Texts() },
 		"optional":     func(v settings.Value) { s.routes.Optional = v.Texts() },
 		"declare":      func(v settings.Value) { s.routes.Declare = v.Bool() },

@@ -81,6 +81,10 @@ type Settlement struct {
 	// MayRunEarly allows a hold in place to be cut short, because the handler has asked for no wait.
 	MayRunEarly bool
 
+	// FailedAlone says that other messages have succeeded since the first failure of one that waits in place. On a quiet
+	// queue, a new process could not learn that again.
+	FailedAlone bool
+
 	// Reply is published to the message's ReplyTo before a delivery with FateDone is
 	// acknowledged. If the subscription does not allow the address
 	// ([Subscription].ReplyTo), the outcome is [ErrUnsupported]. If nobody waits for the

@@ -129,6 +129,7 @@ func (d *delivery) Facts() broker.Facts {
 	return broker.Facts{
 		Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr,
 		KeepsPlace: d.keepsPlace(), IsEarly: !d.heldUntil.IsZero(), MustPark: d.mustPark,
+		FailedAlone: d.failure != nil && d.failure.failedAlone,
 	}
 }
 

@@ -31,6 +31,9 @@ const (
 
 	// headerEarly marks a hold that may be cut short, because the handler has asked for no wait.
 	headerEarly = envelopePrefix + "early"
+
+	// headerAlone stores [broker.Settlement].FailedAlone.
+	headerAlone = envelopePrefix + "alone"
 )
 
 type noteKind string
@@ -103,7 +106,8 @@ func (n note) failure(queue string, now time.Time) (f *failure, due time.Time) {
 	}
 	_, due = dueTime(n.raw, now)
 	_, mayRunEarly := lastHeader(n.raw.Headers, headerEarly)
-	return &failure{capture: c, mayRunEarly: mayRunEarly, isHeld: n.kind == noteHold}, due
+	_, failedAlone := lastHeader(n.raw.Headers, headerAlone)
+	return &failure{capture: c, mayRunEarly: mayRunEarly, failedAlone: failedAlone, isHeld: n.kind == noteHold}, due
 }
 
 // wakes reports whether an operator's note asks to end the wait after f, and not an earlier one.
@@ -120,6 +124,9 @@ func (s *session) noteOf(raw *kgo.Record, f *failure, due time.Time) *kgo.Record
 	}
 	out := newNote(s.topology.own[holdTopic].name, kind, positionOf(raw))
 	out.Headers = record{headers: out.Headers}.withCapture(f.capture).headers
+	if f.failedAlone {
+		out.Headers = appendHeader(out.Headers, headerAlone, "true")
+	}
 	if f.mayRunEarly {
 		out.Headers = appendHeader(out.Headers, headerEarly, "true")
 	}

@@ -20,6 +20,7 @@ type failure struct {
 	isHeld  bool
 
 	mayRunEarly bool // see session_early.go
+	failedAlone bool // see [broker.Settlement]
 }
 
 // keepsPlace reports whether the record waits in place if it fails. A key that only names the kind of event does not
@@ -48,7 +49,7 @@ func (d *delivery) asCopy() *kgo.Record {
 func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 	s := d.session
 	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
-	f.mayRunEarly = f.isHeld && set.MayRunEarly
+	f.mayRunEarly, f.failedAlone = f.isHeld && set.MayRunEarly, set.FailedAlone
 	due := d.nextDue(f, s.copyDelay(set))
 	s.copies.add(s.noteOf(d.raw, f, due), s.copyBatchSize(), func(err error) {
 		s.warnIfUnnoted(err)

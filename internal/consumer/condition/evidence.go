@@ -22,6 +22,7 @@ const (
 // newMessages has the results of the first calls of the last 32 messages.
 type newMessages struct {
 	succeeded uint32 // a bit for each call, set for a success; bit 0 is the newest
+	failed    uint32
 	newest    time.Time
 }
 
@@ -30,9 +31,12 @@ func (n *newMessages) add(call Call, now time.Time) {
 		return
 	}
 	n.succeeded <<= 1
+	n.failed <<= 1
 	n.newest = now
 	if call.Outcome == Succeeded {
 		n.succeeded |= 1
+	} else {
+		n.failed |= 1
 	}
 }
 
@@ -41,6 +45,9 @@ func (m *Machine) SucceedsSince(t time.Time) bool {
 	n := &m.newMessages
 	return bits.OnesCount32(n.succeeded) >= worksFrom && n.succeeded&1 == 1 && n.newest.After(t)
 }
+
+// HasNewFailure reports whether any of the recent new messages has failed.
+func (m *Machine) HasNewFailure() bool { return m.newMessages.failed != 0 }
 
 // NeedsSample reports whether a message should be parked to show the error with this fingerprint. It first forgets the
 // samples that are older than the total time for which a message can be held.

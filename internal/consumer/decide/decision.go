@@ -44,6 +44,7 @@ type Decision struct {
 	Exhausted bool // of FateHold: the last attempt has failed, and the handler did not ask for the hold
 	Poison    bool // of FatePark: the handler or the driver blames the message itself
 
+	FailedAlone bool // see [broker.Settlement].FailedAlone
 	OtherPlace  bool // see [Result].OtherPlace
 	WaitTooLong bool // of FatePark: a busy service has asked for a wait beyond MaxWait and the whole backoff
 }

@@ -57,14 +57,25 @@ func (c *call) serviceMayBeAtFault() bool {
 	case r.Service == condition.TimedOut:
 		return false
 	}
+	if f.KeepsPlace {
+		return !c.failsAlone()
+	}
 	failedAt := f.FailedAt
-	if f.KeepsPlace { // it blocks its key, so on a quiet queue nothing may have come since its last failure
-		failedAt = f.firstAttemptAt(p, c.now)
-	} else if f.BrokerCounts && (f.Lap == 0 || f.Attempt > f.BaseAttempt) {
+	if f.BrokerCounts && (f.Lap == 0 || f.Attempt > f.BaseAttempt) {
 		// This retry was a redelivery, which records no time. Assume that it waited for the backoff's last delay.
 		failedAt = c.now.Add(-p.Ladder[len(p.Ladder)-1])
 	}
 	return !c.service.SucceedsSince(failedAt)
+}
+
+// failsAlone reports whether others have succeeded since the first failure of a message that keeps its place. It blocks
+// its key, so on a quiet queue nothing may have come since its last failure, or since this process started.
+func (c *call) failsAlone() bool {
+	f := c.facts
+	if f.FailedAlone && !c.service.HasNewFailure() {
+		return true
+	}
+	return !f.isNew() && c.service.SucceedsSince(f.firstAttemptAt(c.policy, c.now))
 }
 
 // wasHeld reports whether the message has been held. The brake (the consumer's circuit breaker) can hold a message

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -38,5 +39,30 @@ func TestExhausted_a_message_that_keeps_its_place(t *testing.T) {
 		if d := Next(p, f, &Result{Cause: Failed}, service, now); d.Fate != tt.want || d.Lap != tt.wantLap {
 			t.Errorf("%s: %+v", name, d)
 		}
+	}
+}
+
+func TestExhausted_a_new_process_goes_by_what_the_last_has_seen(t *testing.T) {
+	t.Parallel()
+	now := time.Unix(1_700_000_000, 0)
+	p := testPolicy(func(p *Policy) { p.ParkOnEvidence = true })
+	fail := func(attempt int, failedAlone bool, others ...condition.Outcome) Decision {
+		service := condition.New(condition.Config{Ladder: p.Ladder, Hold: p.Hold, Laps: p.Laps, Handlers: 1})
+		for _, outcome := range others {
+			service.Record(condition.Call{Outcome: outcome, First: true}, now)
+		}
+		f := defaultInput(func(f *Facts) {
+			f.KeepsPlace, f.Attempt, f.FailedAlone, f.FirstFailedAt, f.FailedAt = true, attempt, failedAlone, now.Add(-time.Minute), now
+		})
+		return Next(p, f, &Result{Cause: Failed}, service, now)
+	}
+	if d := fail(2, false, slices.Repeat([]condition.Outcome{condition.Succeeded}, 32)...); !d.FailedAlone || !fail(3, true).FailedAlone {
+		t.Errorf("the evidence is not passed on: %+v", d)
+	}
+	if d := fail(4, true, condition.Succeeded); d.Fate != broker.FatePark {
+		t.Errorf("a bad message: %+v", d)
+	}
+	if d := fail(4, true, condition.Failed); d.Fate != broker.FateHold || d.FailedAlone {
+		t.Errorf("in a bad deploy: %+v", d)
 	}
 }

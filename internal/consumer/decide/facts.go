@@ -65,6 +65,7 @@ type Facts struct {
 	RefusedSince   time.Time     // when it got its first turn
 	FirstFailedAt  time.Time
 	FailedAt       time.Time // the last failure before this delivery
+	FailedAlone    bool      // see [broker.Settlement].FailedAlone
 	HasLastError   bool      // its headers have the error of an earlier failure
 
 	// The broker.
@@ -108,7 +109,7 @@ func NewFacts(m *broker.Message, known *broker.Facts, caps *broker.Capabilities,
 		ID: m.ID, Key: m.OrderingKey, Ordered: caps.Order == broker.OrderKey && m.OrderingKey != "",
 		Attempt: max(m.Attempt, 1), BaseAttempt: 1, Lap: m.Lap, Crashes: known.Crashes,
 		Unstamped: known.Unstamped && caps.Stamp, Oversize: known.Oversize, Unreadable: known.Unreadable != nil,
-		MustPark: known.MustPark != nil, KeepsPlace: known.KeepsPlace, EarlyRun: known.IsEarly,
+		MustPark: known.MustPark != nil, KeepsPlace: known.KeepsPlace, EarlyRun: known.IsEarly, FailedAlone: known.FailedAlone,
 		BrokerCounts: caps.Attempts, CanDelay: caps.Delay, CanHold: caps.Hold, CanStamp: caps.Stamp,
 		ReleaseCounts: !caps.FreeRelease,
 	}

@@ -42,6 +42,7 @@ func Next(p *Policy, f *Facts, r *Result, service *condition.Machine, now time.T
 		return c.act(RunAlone, 0)
 	}
 	d.OtherPlace = r.OtherPlace
+	d.FailedAlone = f.KeepsPlace && r.Cause != Done && c.failsAlone()
 	return d
 }
 

@@ -38,7 +38,9 @@ func (j *job) settle() {
 		j.keep(j.settleStart) // schedules the next attempt
 		return
 	}
-	settlement := broker.Settlement{Fate: j.decision.Fate, InPlace: j.driverFacts.KeepsPlace, MayRunEarly: j.mayRunEarly()}
+	settlement := broker.Settlement{
+		Fate: j.decision.Fate, InPlace: j.driverFacts.KeepsPlace, MayRunEarly: j.mayRunEarly(), FailedAlone: j.decision.FailedAlone,
+	}
 	now := time.Now()
 	switch settlement.Fate {
 	case broker.FateDone:

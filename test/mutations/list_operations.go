@@ -139,8 +139,8 @@ var commandMutations = []mutation{
 		name: "sweep-after-refusal",
 		harm: "A replay removes all dead letters of a record although its copy was refused.",
 		in:   "internal/operations/moves",
-		from: "c.Failed(m)",
-		to:   "",
+		from: "c.Failed(m)\n\t\tif callersFailed != nil {",
+		to:   "if callersFailed != nil {",
 		pkg:  "internal/operations/moves", test: "TestLettersStayUnlessTheirRecordHasArrived",
 	},
 	{

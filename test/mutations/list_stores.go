@@ -72,7 +72,7 @@ var inboxMutations = []mutation{
 		name: "aside-keeps-mark",
 		harm: "`SetAside` leaves the mark of its event, so the message is stale when it comes back.",
 		in:   "inbox",
-		from: "return lastEvent(ctx).undoAll(ctx, marks, consumer)",
+		from: "return lastEvent(notes).undoAll(ctx, marks, consumer)",
 		to:   "_ = marks",
 		pkg:  "inbox", test: "TestSetAside_moves_back_the_mark_of_its_own_message_only",
 	},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -53,7 +54,9 @@ func TestHalfDone_runs_again_as_its_error_says(t *testing.T) {
 	t.Run("on the broker", func(t *testing.T) {
 		o := newStoreFixture(t)
 		awaitCompletion := o.parkHalfDone()
-		o.runLine("parked orders", cmdutil.ExitOK, "possibly half done")
+		if listed := o.runLine("parked orders", cmdutil.ExitOK, "possibly half done", "work is complete"); strings.Contains(listed.stdout+listed.stderr, "holdfast replay") {
+			t.Errorf("it advises a replay: %+v", listed)
+		}
 		shown := o.runLine("show orders order-1", cmdutil.ExitOK, "repeats the part", "the second half has failed")
 		o.runLine(o.suggestedCommand(shown, "edit --set-header")+" --yes", cmdutil.ExitOK)
 		awaitCompletion()
@@ -68,7 +71,7 @@ func TestHalfDone_runs_again_as_its_error_says(t *testing.T) {
 		inBothForms(t, func(t *testing.T, o *storeFixture) {
 			awaitCompletion := o.parkHalfDone()
 			o.serve("orders.parked")
-			o.waitUntil("groups", "possibly half done")
+			o.waitUntil("groups", "work is complete")
 			o.runLine(o.suggestedCommand(o.runLine("show 1", cmdutil.ExitOK), "edit --set-header")+" --yes", cmdutil.ExitOK)
 			awaitCompletion()
 		})

@@ -11,10 +11,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -76,6 +79,21 @@ func TestInboxWork_is_settled_by_the_printed_commands(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestParked_leads_to_the_commands_for_a_message_that_the_inbox_keeps(t *testing.T) {
+	o := newStoreFixture(t)
+	deliver := o.withInbox()
+	_, err := deliver("1", "mail", "paid")
+	o.must(err)
+	o.consume(t, func(_ context.Context, m *holdfast.Message) error {
+		_, err := deliver(m.ID, "orders", "paid")
+		return err
+	})
+	o.must(o.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{ID: "1", Body: []byte("{}")}))
+	testenv.Eventually(t, time.Minute, "it is held", func() bool { return len(o.Messages("orders.hold")) == 1 })
+	listed := o.runLine("parked orders", cmdutil.ExitOK, "do the same work")
+	o.runLine(o.suggestedCommand(listed, "show"), cmdutil.ExitOK, "holdfast inbox same --prefix", "--queue 'mail' --queue 'orders'")
 }
 
 func TestInboxSame_can_come_before_a_rename_and_cover_all_types(t *testing.T) {

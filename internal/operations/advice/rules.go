@@ -34,6 +34,9 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	if strings.HasPrefix(g.Title, sensitive.HiddenError) {
 		return Advice{Do: "Fix the cause, and then discard them", Because: "They match sensitive_keys, so they are never sent again.", Futile: true}
 	}
+	if advice, applies := ForInbox(g.Title); applies {
+		return advice
+	}
 	e := a.gatherEvidence(g)
 	if e.beganInRelease && a.failedInOtherRelease != nil && a.failedInOtherRelease(g) {
 		// These are replayed messages that had first failed in another release. This release may be the fix for that

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -124,8 +125,14 @@ const longRetry = 5 * time.Minute
 // retrySteps returns the commands that end the wait of messages that are in a delay queue, or that their handler has
 // postponed. Those have not failed for good, so a replay of their source leaves them alone.
 func (a advisor) retrySteps() (steps []nextStep) {
+	purpose := "retry now"
+	if kept := a.facts.keptByInbox; kept != nil {
+		forInbox, _ := advice.ForInbox(kept.Error)
+		steps = append(steps, suggestion("see one", a.showCommand(*kept)), remark(forInbox.Do+". "+forInbox.Because))
+		purpose = "then retry now"
+	}
 	for _, source := range firstFew(sortedKeys(a.scan.postponed)) {
-		steps = append(steps, suggestion("retry now", a.commands.withConsent("resume", source)))
+		steps = append(steps, suggestion(purpose, a.commands.withConsent("resume", source)))
 	}
 	longWaits := slices.DeleteFunc(slices.Clone(a.scan.retries.waiting), func(q queues.FailureQueue) bool {
 		return delayOf(q.Name) < longRetry || q.OnlySource() == "" // "" if its work queue is unknown, or one of several

@@ -61,7 +61,11 @@ type replayArgs struct {
 
 // advise returns the replay of g and perhaps of all groups, and then remarks on messages that need other treatment.
 func (a replayAdvisor) advise(ctx context.Context, g listedGroup, all []listedGroup) (steps []nextStep) {
-	if g.isReplayable() {
+	forInbox, isStoppedByInbox := advice.ForInbox(g.Title)
+	if isStoppedByInbox {
+		steps = append(steps, remark(forInbox.Do+". "+forInbox.Because))
+	}
+	if g.isReplayable() && !forInbox.Futile {
 		if g.hasCopies() {
 			steps = append(steps, remark(g.copies.Advice()))
 		}

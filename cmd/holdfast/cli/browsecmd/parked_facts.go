@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/groupblock"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -27,6 +28,8 @@ type textFacts struct {
 	postponed *groupblock.Collector  // messages that wait because their handler has asked for that
 	byGroup   map[string]*groupFacts // by group id, before similar groups are joined; only failed messages
 	leads     groupblock.Leads       // for a group without an error: a value that most of its messages share
+
+	keptByInbox *triage.Entry // a postponed message that waits for a person nevertheless, or nil
 
 	messageIDs map[string]int  // how many messages have each message id; see [idChooser]
 	messages   []listedMessage // for the table; complete only if the request shows it
@@ -56,6 +59,9 @@ func (f *textFacts) addMessage(q queuesession.ListedQueue, m *broker.Stored, e t
 	}
 	if isPostponed(q, m) {
 		f.postponed.Add(m)
+		if _, applies := advice.ForInbox(e.Error); applies && f.keptByInbox == nil {
+			f.keptByInbox = &e
+		}
 		return nil
 	}
 

@@ -1,9 +1,9 @@
 # Tools run from the module proxy at these versions; nothing is installed and go.mod stays free of them.
 gofumpt   := mvdan.cc/gofumpt@v0.12.0
-goimports := golang.org/x/tools/cmd/goimports@v0.52.0
-golangci  := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+goimports := golang.org/x/tools/cmd/goimports@v0.54.0
+golangci  := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 actionlint := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-vulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+vulncheck := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 
 module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)

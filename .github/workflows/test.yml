@@ -79,7 +79,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: go build -o bin/holdfast.exe ./cmd/holdfast
       - run: go test -count=1 ./test/platform ./cmd/holdfast/cli/editor
@@ -98,7 +98,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # it would take the key of the job test, whose cache has more
       - id: list
@@ -143,7 +143,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # it would take the key of the job test, whose cache has more
       - run: make fuzz

@@ -24,12 +24,12 @@ var fileTime = time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC)
 // platform has the names of a Go target in pip and in npm.
 type platform struct{ wheelTag, nodeOS, nodeCPU string }
 
-// The binaries of a release are static, so they run with any C library. Go 1.26 needs macOS 12.
+// The binaries of a release are static, so they run with any C library. Go 1.27 needs macOS 13.
 var platforms = map[string]platform{
 	"linux/amd64":   {wheelTag: "manylinux2014_x86_64.musllinux_1_1_x86_64", nodeOS: "linux", nodeCPU: "x64"},
 	"linux/arm64":   {wheelTag: "manylinux2014_aarch64.musllinux_1_1_aarch64", nodeOS: "linux", nodeCPU: "arm64"},
-	"darwin/amd64":  {wheelTag: "macosx_12_0_x86_64", nodeOS: "darwin", nodeCPU: "x64"},
-	"darwin/arm64":  {wheelTag: "macosx_12_0_arm64", nodeOS: "darwin", nodeCPU: "arm64"},
+	"darwin/amd64":  {wheelTag: "macosx_13_0_x86_64", nodeOS: "darwin", nodeCPU: "x64"},
+	"darwin/arm64":  {wheelTag: "macosx_13_0_arm64", nodeOS: "darwin", nodeCPU: "arm64"},
 	"windows/amd64": {wheelTag: "win_amd64", nodeOS: "win32", nodeCPU: "x64"},
 	"windows/arm64": {wheelTag: "win_arm64", nodeOS: "win32", nodeCPU: "arm64"},
 }

@@ -41,7 +41,7 @@ func TestARunFailsAndSaysWhy(t *testing.T) {
 			source := `package sample; import ("os"; "testing")
 				func notRun(line string) { os.WriteFile(os.Getenv("HOLDFAST_NOT_RUN"), []byte(line), 0o600) }
 				func TestOne(t *testing.T) {` + c.body + `}`
-			for file, text := range map[string]string{"go.mod": "module " + module + "\ngo 1.26\n", "sample_test.go": source} {
+			for file, text := range map[string]string{"go.mod": "module " + module + "\ngo 1.27\n", "sample_test.go": source} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}

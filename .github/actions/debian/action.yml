@@ -9,7 +9,7 @@ runs:
   steps:
     - uses: actions/setup-go@v6
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         check-latest: true
         cache: ${{ inputs.cache }}
     - uses: actions/setup-node@v6

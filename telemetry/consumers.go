@@ -107,6 +107,7 @@ type queueHealth struct {
 	braked       bool
 	outage       bool // it takes no messages, because a dependency is down
 	stalled      bool // in a strict order, messages that wait keep all others from running
+	byKeys       bool // messages that wait for their key leave no room for others
 }
 
 // merge adds the health of one more consumer. The queue counts as attached only if all are, and has a problem if any
@@ -118,6 +119,7 @@ func (s queueHealth) merge(h holdfast.Health) queueHealth {
 	s.stuck += h.Stuck
 	s.holding += h.Holding
 	s.stalled = s.stalled || h.Stalled
+	s.byKeys = s.byKeys || !h.BlockedByKeysSince.IsZero()
 	s.attached = s.attached && h.State == holdfast.StateAttached
 	s.blocked = s.blocked || h.Blocked != "" // the broker's reason
 	s.oneAtATime = s.oneAtATime || h.OneAtATime
@@ -170,6 +172,7 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 	stuck := m.gauge("holdfast.stuck", "{delivery}", "Deliveries whose copy the broker refuses.")
 	holding := m.gauge("holdfast.holding", "{delivery}", "Deliveries that wait inside the consumer for a dependency.")
 	stalled := m.gauge("holdfast.stalled", "", "1 while held messages keep all others of a strict order from running.")
+	byKeys := m.gauge("holdfast.blocked_by_keys", "", "1 while messages that wait for their key leave no room for other keys.")
 	attached := m.gauge("holdfast.attached", "", "1 while the consumer is attached to its queue.")
 	proven := m.secondsGauge("holdfast.proven_timestamp", "When the broker last confirmed the attachment.")
 	blocked := m.gauge("holdfast.blocked", "", "1 while the broker accepts no publishes.")
@@ -192,6 +195,7 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 			o.ObserveInt64(stuck, int64(health.stuck), q.labels)
 			o.ObserveInt64(holding, int64(health.holding), q.labels)
 			o.ObserveInt64(stalled, boolGauge(health.stalled), q.labels)
+			o.ObserveInt64(byKeys, boolGauge(health.byKeys), q.labels)
 			o.ObserveInt64(attached, boolGauge(health.attached), q.labels)
 			if !health.proven.IsZero() {
 				o.ObserveFloat64(proven, unixSeconds(health.proven), q.labels)
@@ -210,7 +214,7 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 			}
 		}
 		return nil
-	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, oneAtATime, loginRefused, paused, braked, outage, holding, stalled, conditions, postponed)
+	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, oneAtATime, loginRefused, paused, braked, outage, holding, stalled, byKeys, conditions, postponed)
 }
 
 // settledByFate returns the counts of settled deliveries by their outcome, which is the value of the label "fate".

@@ -163,6 +163,7 @@ var contract = map[string]string{
 	`holdfast_braked{queue="billing"}`:                                      "1",
 	`holdfast_outage{queue="billing"}`:                                      "1",
 	`holdfast_holding{queue="billing"}`:                                     "3",
+	`holdfast_blocked_by_keys{queue="billing"}`:                             "1",
 	`holdfast_stalled{queue="billing"}`:                                     "1",
 	`holdfast_detached_total{queue="billing"}`:                              "1",
 	`holdfast_slow_handlers_total{queue="billing"}`:                         "1",
@@ -233,7 +234,7 @@ func TestScrape_has_the_names_that_the_alert_rules_use(t *testing.T) {
 		s.Observe(e)
 	}
 	s.Watch(fakeConsumer{holdfast.Health{
-		Queue: "billing", State: holdfast.StateAttached, ProvenAt: time.Unix(1700000000, 0), Stuck: 2, Blocked: "disk", OneAtATime: true, Braked: "f", Holding: 3, Stalled: true, OutageSince: time.Unix(1700000000, 0), PausedSince: time.Unix(1700000000, 0),
+		Queue: "billing", State: holdfast.StateAttached, ProvenAt: time.Unix(1700000000, 0), Stuck: 2, Blocked: "disk", OneAtATime: true, Braked: "f", Holding: 3, Stalled: true, BlockedByKeysSince: time.Unix(1700000000, 0), OutageSince: time.Unix(1700000000, 0), PausedSince: time.Unix(1700000000, 0),
 		Books: holdfast.Books{Received: 27, Done: 1, Delayed: 2, Held: 3, Parked: 4, Discarded: 5, Released: 6, InFlight: 6},
 	}})
 	s.WatchRelay(relay{outbox.RelayStatus{

@@ -85,6 +85,7 @@ func (c *Consumer) newReport(ctx context.Context, instance string) report.Report
 	}
 	c.withCondition(func(m *condition.Machine, now time.Time) {
 		state.ConditionSeconds = report.Age(h.ConditionSince, now)
+		state.BlockedByKeysSeconds = report.Age(h.BlockedByKeysSince, now)
 		state.SuccessSeconds = report.Age(m.LastSuccess(), now)
 		state.HandedOver = m.IsAbsent() // it has left its Kafka group, so that other replicas get its partitions
 	})

@@ -97,6 +97,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 	probe, poll := time.NewTicker(sessionProbeInterval), time.NewTicker(copyPollInterval)
 	defer probe.Stop()
 	defer poll.Stop()
+	var keyBlock keyBlockWatch
 	for {
 		select {
 		case <-ctx.Done():
@@ -111,6 +112,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 			s.consumer.reviewGrownPrefetch() // lets it shrink even if no message comes
 			s.consumer.reviewSlowKeys()      // lets the dispatcher fetch past them
 			s.consumer.saturation.poll(s)    // warns if a higher Concurrency would be faster
+			keyBlock.poll(s)                 // says so if the messages of some keys keep others out
 			s.updateCondition()              // reports whether the service is well, busy or failing
 			s.updateHanging()                // while all calls hang, the consumer may stop prefetching
 			if err := s.checkHandover(ctx); err != nil {

@@ -62,6 +62,9 @@ type Consumer struct {
 	Stopped          bool   `json:"stopped,omitempty"`
 	Active           bool   `json:"active,omitempty"` // it has had messages since its last report
 
+	// BlockedByKeysSeconds is for how long the waiting messages of some keys have kept others out, or 0.
+	BlockedByKeysSeconds int64 `json:"blocked_by_keys_seconds,omitempty"`
+
 	// Done and Failed count attempts since its start.
 	Done   int64 `json:"done"`
 	Failed int64 `json:"failed"`
@@ -117,7 +120,9 @@ func (r *Report) Check() error {
 	}
 	words := []string{r.Instance, r.Condition, r.BrakedBy}
 	longest := max(len(r.Host), len(r.Release))
-	counts := []int64{r.Done, r.Failed, r.RecentDone, r.RecentFailed, r.ConditionSeconds, r.SuccessSeconds, r.FailureSeconds, r.TimeoutSeconds}
+	counts := []int64{
+		r.Done, r.Failed, r.RecentDone, r.RecentFailed, r.ConditionSeconds, r.SuccessSeconds, r.FailureSeconds, r.TimeoutSeconds, r.BlockedByKeysSeconds,
+	}
 	for _, c := range r.Causes {
 		words = append(words, c.Group)
 		longest = max(longest, len(c.Type))

@@ -16,6 +16,12 @@ type KeyOrderer interface {
 	HasMessageWaitingForKey() bool
 }
 
+// KeyBuffer is a session that itself keeps the messages which wait for their key, and has limited room for them.
+type KeyBuffer interface {
+	// IsBlockedByKeys reports whether they have taken all room in some part of the source, so that other keys wait too.
+	IsBlockedByKeys() bool
+}
+
 // Limiter is a session whose source limits the unsettled messages, whatever the prefetch.
 type Limiter interface {
 	// MaxUnsettled returns that limit, or 0 for none.

@@ -97,6 +97,13 @@ type SourceSurvey struct {
 	// young that a healthy consumer may still work on it. Each entry gives the offset and its age.
 	Standing []string
 
+	// Full lists the partitions that made no progress, because the records of blocked keys fill their ledger.
+	Full []string
+
+	// BehindKey is how many messages wait for a failed one of their key, which counts in Copies. Ready and Oldest leave
+	// them out.
+	BehindKey int
+
 	// Blocked lists the partitions in which records wait behind a producer's open transaction. Ready does not count
 	// those records.
 	Blocked []string
@@ -109,7 +116,7 @@ type SourceSurvey struct {
 	// Unread is a text for people if the queue's present consumers would not get those retries and replays.
 	Unread string
 
-	// Copies is how many of the queue's messages wait outside it, for a retry or in a hold, if the driver counts them.
+	// Copies is how many of the queue's messages wait for a retry or in a hold, if the driver counts them.
 	Copies int
 
 	// OtherClient is true if the driver knows that Holdfast does not consume the queue.

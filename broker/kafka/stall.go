@@ -29,14 +29,33 @@ type partitionHead struct {
 	partitionID
 	offset int64
 	age    time.Duration // 0 if the record has no timestamp
+	key    string
+
+	wasPassedOver bool // before the watch; see [ledger.passesOver]
 }
 
 func (r waitingRecord) asHead() partitionHead {
-	head := partitionHead{partitionID: partitionID{r.Topic, r.Partition}, offset: r.Offset}
+	head := partitionHead{partitionID: partitionID{r.Topic, r.Partition}, offset: r.Offset, key: string(r.Key)}
+	head.wasPassedOver = r.log.ledger.passesOver(head)
 	if r.Timestamp.UnixMilli() > 0 {
 		head.age = max(time.Since(r.Timestamp), 0)
 	}
 	return head
+}
+
+// passesOver reports whether the ledger has head as waiting, and no member has it.
+func (l ledger) passesOver(head partitionHead) bool {
+	o, isOpen := l.find(head.offset)
+	return isOpen && o.deliveries == 0 || l.inTail([]byte(head.key), head.offset)
+}
+
+// isPast reports whether the group has settled head, or has gone on and left it for later. A blocked key keeps the
+// committed offset from showing either.
+func (l ledger) isPast(head partitionHead) bool {
+	if l.passesOver(head) {
+		return !head.wasPassedOver
+	}
+	return l.settled(head.offset)
 }
 
 // groupWatch records what one group does while it is watched.
@@ -89,7 +108,7 @@ func (w *groupWatch) poll(ctx context.Context, c *cluster) error {
 	w.members = members
 	w.standing = slices.DeleteFunc(w.standing, func(head partitionHead) bool {
 		commit, _ := commits.Lookup(head.topic, head.index)
-		return commit.At > head.offset
+		return decodeLedger(commit.At, commit.Metadata).isPast(head)
 	})
 	return nil
 }

@@ -83,6 +83,7 @@ type queueSurvey struct {
 	*broker.SourceSurvey
 	broker   *Broker
 	group    *sourceInfo
+	backlog  *keyBacklog
 	ready    []*partitionLog // the partitions whose waiting records SourceSurvey.Ready counts
 	late     []partitionHead // first unsettled records that are old, although the group has members
 	problems []string        // of the cluster rather than of this queue
@@ -102,6 +103,9 @@ func (s *queueSurvey) known(what string, err error) bool {
 // examine gathers the facts about the queue, except those that need a watch. It fails if the backlog cannot be counted.
 func (s *queueSurvey) examine(ctx context.Context) error {
 	q, err := s.broker.backlogOf(ctx, s.Queue)
+	if err == nil && q.group != nil {
+		s.backlog, err = s.broker.setAsideBlocked(ctx, q)
+	}
 	if err == nil {
 		s.Ready, _, err = s.broker.logs.countWaiting(ctx, q.logs)
 	}
@@ -120,7 +124,9 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	s.members = q.members
 	s.Consumers = len(q.members)
 	s.Clients = q.members.clients(s.group.topicNames())
-	s.Unsettled = q.unsettled
+	failed, behind, unsettled := s.backlog.totals()
+	s.Copies, s.BehindKey, s.Unsettled = int(failed), int(behind), int(unsettled)
+	s.known("which records wait behind a blocked key", s.backlog.denied)
 	s.Detour = q.hasRetryTopic // retries and replays wait in a topic that only Holdfast's consumers read
 	s.Unread = q.unread        // why the present members would not get them, or ""
 	// Holdfast's consumers have a retry topic, and read it. Otherwise the group is taken to use another client.
@@ -184,7 +190,8 @@ func (s *queueSurvey) examineReplicas(info topicInfo) {
 	}
 }
 
-// This part of a survey finds stuck partitions. A partition's head is the first record that its group has not settled.
+// This part of a survey finds stuck partitions. A partition's head is the first record that its group has not settled,
+// apart from those that wait in place after a failure, or behind such a one.
 // A head that is old although the group has members is late. The survey watches late heads for a few seconds, and
 // reports those that the group does not commit past as stuck, or as only standing if they are younger than stallAge.
 
@@ -201,16 +208,11 @@ var errNoTimeToWatch = errors.New("there was no time to watch the offsets")
 // examineHeads reads the head of each partition, notes the age of the oldest in s.Oldest, and collects the late ones.
 func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
 	for _, p := range logs {
-		// p.gone, the offsets that headOf skips, also has the records that members are working on. A head may be one of
-		// those, so skip only the offsets below the lowest that is unsettled in the group's ledger, its record of
-		// progress.
-		unsettled := *p
-		unsettled.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
-		head, err := s.broker.logs.headOf(ctx, &unsettled)
+		head, err := s.broker.logs.headOf(ctx, s.backlog.unfinished(p))
 		if err != nil {
 			return err
 		}
-		if s.isLate(head) {
+		if isFull := s.backlog.of(p).isFull && s.Consumers > 0 && head.topic != ""; isFull || s.isLate(head) {
 			s.late = append(s.late, head)
 			if !s.hasCommitIn(head.partitionID) {
 				continue // the members may have started after this record, so its age says nothing
@@ -298,6 +300,8 @@ func (s *queueSurvey) reportWatch(w *groupWatch) {
 		switch {
 		case !s.hasCommitIn(head.partitionID):
 			uncommitted = append(uncommitted, head)
+		case s.backlog.blocked[head.partitionID].isFull:
+			s.Full = append(s.Full, s.describeFull(head.partitionID))
 		case w.hasStalled(head):
 			s.Stuck = append(s.Stuck, s.describeHead(head)+s.describeOwner(head.partitionID))
 		default:
@@ -317,6 +321,12 @@ func (s *queueSurvey) describeHead(head partitionHead) string {
 		return fmt.Sprintf("%s has no commit, and its first record, at offset %d, is %s old", name, head.offset, textfmt.Age(head.age))
 	}
 	return fmt.Sprintf("%s stays at offset %d, whose record is %s old", name, head.offset, textfmt.Age(head.age))
+}
+
+func (s *queueSurvey) describeFull(id partitionID) string {
+	keys := s.backlog.blocked[id]
+	return fmt.Sprintf("%s has %s, with %s behind the failed ones", s.namePartition(id),
+		textfmt.Amount(int64(len(keys.hashes)), "blocked key"), textfmt.Amount(keys.behind, "record"))
 }
 
 func (s *queueSurvey) describeOwner(id partitionID) string {
@@ -425,10 +435,10 @@ func (s *queueSurvey) examineRetention(ctx context.Context, topic string, logs [
 		}
 		// Estimate the backlog from the average size of a record. Without sizes it is 0, and no risk is reported.
 		bytesPerOffset := sizes[p.partition] / max(p.to-p.from, 1)
-		// A tail is as near to its end as its oldest record, however few records it has.
+		// A key's backlog is as near to its end as its oldest record, however few records it has.
 		waitingOffsets := p.countOffsets()
-		if len(p.ledger.tails) > 0 {
-			waitingOffsets = p.to - p.ledger.firstTail()
+		if len(p.ledger.tails)+len(s.backlog.of(p).failed) > 0 {
+			waitingOffsets = p.to - s.group.ledger(p.topic, p.partition).lowest()
 		}
 		if lag := bytesPerOffset * waitingOffsets; lag > keeps.bytes/4*3 {
 			s.Risks = append(s.Risks, fmt.Sprintf("about %d bytes wait in %s, and retention.bytes is %d", lag, name, keeps.bytes))

@@ -1,8 +1,8 @@
 package kafka
 
-// This file counts a group's progress for the monitoring in holdfast serve. It reads the ledger in each commit. A
-// record that is retried or held is settled by writing a copy to the driver's retry or hold topic, which the group
-// reads too.
+// This file counts a group's progress for the monitoring in holdfast serve. It reads the ledger in each commit. Each
+// failure adds a record to the driver's retry or hold topic, which the group reads too: a copy, or a note about a record
+// that waits in place.
 
 import (
 	"context"
@@ -14,9 +14,16 @@ import (
 
 // Totals counts what a group has settled and copied, and what waits in each partition. It is for holdfast serve.
 func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Totals, err error) {
-	q, err := b.groupBacklog(ctx, queue)
+	all, err := b.groupBacklog(ctx, queue)
 	if err != nil {
 		return totals, err
+	}
+	q, err := b.setAsideBlocked(ctx, all)
+	if err != nil {
+		return totals, err
+	}
+	if q.denied != nil {
+		totals.Warning = "records behind a blocked key may count as waiting: " + q.denied.Error()
 	}
 	own := []string{b.names.topic(q.group.source, retryTopic), b.names.topic(q.group.source, holdTopic)}
 	var finished int64
@@ -27,7 +34,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	}
 	totals.Finished = optional.Counted(finished)
 	totals.Consumers = optional.Counted(int64(len(q.members)))
-	totals.Unsettled = int64(q.unsettled)
+	totals.DelayedOrHeld, totals.BehindKey, totals.Unsettled = q.totals()
 	if err := b.addPartitions(ctx, &totals, q); err != nil || !q.hasRetryTopic {
 		return totals, err
 	}
@@ -38,7 +45,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 func (l ledger) countSettled() int64 { return l.next - int64(len(l.open)) - l.countInTails() }
 
 // addPartitions adds each partition's backlog to totals, and sums them up in totals.Ready.
-func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *backlog) error {
+func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *keyBacklog) error {
 	var ready int64
 	ends := map[string]map[int32]int64{}
 	for _, p := range q.logs {
@@ -76,7 +83,7 @@ func (l logReader) estimateWaiting(ctx context.Context, p *partitionLog) (int64,
 
 // describePartition returns the numbers of one partition. Its Backlog is waiting plus the records that members are
 // working on.
-func (q *backlog) describePartition(p *partitionLog, waiting int64) optional.Partition {
+func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) optional.Partition {
 	out := optional.Partition{Name: fmt.Sprint(p.topic, "/", p.partition), Backlog: waiting, End: p.to}
 	if _, committed := q.group.commits.Lookup(p.topic, p.partition); !committed && p.kind == appTopic {
 		return out
@@ -87,7 +94,11 @@ func (q *backlog) describePartition(p *partitionLog, waiting int64) optional.Par
 			out.Backlog++
 		}
 	}
-	out.Offset = optional.Counted(max(l.lowest(), p.from))
+	keys := q.of(p)
+	out.Backlog -= int64(keys.retrying)
+	out.BehindKey, out.IsFull = keys.behind, keys.isFull
+	out.Deleted = max(p.from-l.lowest(), 0)
+	out.Offset = optional.Counted(q.unfinished(p).skipGone(p.from))
 	out.Finished = optional.Counted(l.countSettled())
 	return out
 }
@@ -101,11 +112,19 @@ func (b *Broker) addCopies(ctx context.Context, totals *optional.Totals, group *
 			return err
 		}
 		for _, p := range logs {
-			if p.kind == holdTopic || p.partition != replayPartition {
-				l := group.ledger(topic, p.partition)
-				totals.Copies += p.to
-				totals.DelayedOrHeld += max(p.to-max(l.next, p.from), 0)
+			if p.kind != holdTopic && p.partition == replayPartition {
+				continue
 			}
+			unread := offsetRange{max(group.ledger(topic, p.partition).next, p.from), p.to}
+			if p.kind == holdTopic && unread.from < unread.to { // a held copy keeps the group from the notes after it
+				if err := b.removals.loadTombstones(ctx, p); err != nil && !isMissingOrDenied(err) {
+					return err
+				}
+			}
+			waiting := p.gone.missing(unread)
+			totals.Copies += p.to
+			totals.DelayedOrHeld += waiting
+			totals.Finished = optional.Counted(totals.Finished.Or(0) + max(unread.to-unread.from, 0) - waiting)
 		}
 	}
 	return nil

@@ -103,7 +103,8 @@ func blockedConnections(f *doctor.Facts) (n int) {
 }
 
 // surveyMetrics describes the work queues of a broker that is not RabbitMQ. Each gets up to three entries under its
-// name, with different roles: its backlog, its parked messages, and those that wait for a retry or in a hold.
+// name, with different roles: its backlog, its parked messages, and those that wait for a retry or in a hold,
+// with the later ones of their keys.
 func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueSnapshot {
 	var metrics []telemetry.QueueSnapshot
 	for _, s := range b.Survey.Sources {
@@ -116,8 +117,8 @@ func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueSnapshot {
 				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(s.Consumers),
 			},
 			telemetry.QueueSnapshot{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
-		if s.Copies > 0 { // a retry or a held message waits as a copy
-			metrics = append(metrics, telemetry.QueueSnapshot{Queue: s.Queue, Role: string(doctor.RoleWaiting), Messages: int64(s.Copies), Ready: int64(s.Copies)})
+		if n := int64(s.Copies + s.BehindKey); n > 0 { // more consumers would not make these run sooner
+			metrics = append(metrics, telemetry.QueueSnapshot{Queue: s.Queue, Role: string(doctor.RoleWaiting), Messages: n, Ready: n})
 		}
 	}
 	return metrics

@@ -30,6 +30,10 @@ type Totals struct {
 	Unsettled     int64 `json:",omitempty"`
 	DelayedOrHeld int64 `json:"Aside,omitempty"`
 
+	// BehindKey is how many messages wait in the source for a failed one of their key. They are no backlog, so Ready
+	// leaves them out, although a depth has them. The failed ones count in DelayedOrHeld.
+	BehindKey int64 `json:",omitempty"`
+
 	// Published counts what was sent to the source, and Delayed what was sent to other libraries' delay queues for it.
 	// Those may be retries, or a producer's scheduled messages. Retrying is how many wait in queues that are known to
 	// be for retries, or for the source's own delayed retry.
@@ -58,11 +62,15 @@ type Totals struct {
 // Partition is a part of a source that can stand still by itself.
 type Partition struct {
 	Name    string
-	Backlog int64 // its unfinished messages
+	Backlog int64 // its unfinished messages, without the failed ones that wait in place, and those behind them
 	Blocked int64 // those of them that wait behind an open transaction
 	End     int64 // the offset of its next message
+	Deleted int64 // the offsets that the broker has deleted, from the group's commit on
 
-	// Offset is that of the first unfinished message, and Finished counts those that are done. Both are absent without
+	BehindKey int64 // see [Totals]
+	IsFull    bool  // blocked keys fill its ledger, so that its backlog cannot run
+
+	// Offset is that of the first message of Backlog, and Finished counts those that are done. Both are absent without
 	// a commit.
 	Offset, Finished Count
 }

@@ -37,6 +37,7 @@ type Counter struct {
 type Contents struct {
 	Waiting       int64 // in the source itself
 	WithConsumers int64 // the part of Waiting that is delivered, but not yet acknowledged
+	BehindKey     int64 // in the source too, but not in Waiting: they wait for a failed message of their key
 	Retrying      int64 // in delay queues, or delayed by the source itself
 	Held          int64 // in the hold queue, from which the consumer takes them back after some minutes
 	Postponed     int64 // the part of Held that has not failed, but waits because the handler has asked for that
@@ -146,6 +147,7 @@ func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string
 	if counter, can := c.Driver.(optional.TotalsCounter); can {
 		totals, err := counter.Totals(ctx, source)
 		sum.WithConsumers = totals.Unsettled
+		sum.BehindKey = totals.BehindKey
 		knowsUnacked = err == nil
 	} else if c.Statistics != nil {
 		listed := c.Statistics(ctx, source)
@@ -153,7 +155,7 @@ func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string
 		sum.Retrying = int64(listed.Delayed)
 		knowsUnacked = listed.Counted || depth.Consumers == 0
 	}
-	if n := int64(depth.Messages+depth.Blocked) + sum.WithConsumers; n > 0 || knowsUnacked {
+	if n := max(int64(depth.Messages+depth.Blocked)-sum.BehindKey, 0) + sum.WithConsumers; n > 0 || knowsUnacked {
 		sum.Waiting = n
 	}
 }

@@ -188,6 +188,9 @@ func backlogText(s *broker.SourceSurvey) string {
 	if s.Copies > 0 {
 		text += fmt.Sprintf(", %d held or waiting for a retry", s.Copies)
 	}
+	if s.BehindKey > 0 {
+		text += fmt.Sprintf(", %d behind a blocked key", s.BehindKey)
+	}
 	if s.Oldest > 0 {
 		text += "; the oldest has waited for " + formatAge(s.Oldest)
 	}

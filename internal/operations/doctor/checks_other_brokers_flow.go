@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // These checks find queues whose messages do not get processed, on a broker other than RabbitMQ. The driver has done
@@ -35,7 +36,7 @@ func findStoppedQueue(_ *Facts, s *broker.SourceSurvey) *Finding {
 
 func findNoConsumer(_ *Facts, s *broker.SourceSurvey) *Finding {
 	mayHaveConsumers := s.Consumers != 0                     // it is -1 if the broker does not count them
-	waiting := s.Ready + s.Copies                            // Copies are failed messages that wait outside the queue for another try
+	waiting := s.Ready + s.Copies + s.BehindKey              // Copies are failed messages that wait for another try
 	if mayHaveConsumers || waiting == 0 || s.Stopped != "" { // HF129 reports a stopped queue
 		return nil
 	}
@@ -107,6 +108,9 @@ const longestNormalDowntime = 7 * 24 * time.Hour
 
 // findStalledPartitions finds Kafka partitions whose committed offset did not move although records wait.
 func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
+	if len(s.Full) > 0 {
+		return fullLedgerFinding(s)
+	}
 	if len(s.Stuck) == 0 {
 		return nil
 	}
@@ -134,6 +138,21 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 		finding.Evidence = append(slices.Clone(finding.Evidence), churn)
 	}
 	return finding
+}
+
+// fullLedgerFinding describes the partitions that blocked keys have stopped. It lists any others that are stuck too.
+func fullLedgerFinding(s *broker.SourceSurvey) *Finding {
+	return &Finding{
+		Severity: Error, Summary: "blocked keys have filled the ledger of " + count(int64(len(s.Full)), "partition") + ", so other keys wait too",
+		Evidence: append(truncateList(slices.Concat(s.Full, s.Stuck)), backlogText(s)),
+		Notice:   "the work for all keys of a partition has stopped, although only some of them fail",
+		Remedy: []string{
+			"Fix what makes those keys fail. A restart or more consumers do not help. Then try their records at once:",
+			"holdfast resume " + textfmt.ShellOperands(s.Queue),
+			"If they cannot succeed soon, see them and park them, which releases their keys:",
+			parkCommand(s.Queue),
+		},
+	}
 }
 
 // standingPartitions returns [Report.Standing]. It lists the partitions that have not moved, but for too short a time

@@ -163,7 +163,10 @@ func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) 
 	case q.now.Messages > 0 && q.now.Consumers <= q.now.Passing: // Passing counts those that are not services, such as scans
 		return []string{"messages wait, and nobody consumes them now", mayBeRestart}
 	case finished == 0 && hadWork && q.now.Unacked > 0:
-		return []string{"no message was acknowledged in that time", "A slow handler looks the same. The service's log says what it does."}
+		return []string{
+			"no message was acknowledged in that time",
+			"A slow handler looks the same, and so do messages that wait for their key and fill the prefetch. The service's log says what it does.",
+		}
 	case finished == 0 && hadWork:
 		return []string{"no message was acknowledged in that time"}
 	case growth >= minSignificant && moved.Published > finished:

@@ -35,12 +35,15 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 		NotChecked: slices.Concat(survey.Unknown, s.Unknown),
 		Lagging:    slices.Concat(describeOpenTransactions(s), describeStandingPartitions(s), describeReachedLimit(s), describeNoRequests(s)),
 	}
+	if s.BehindKey > 0 {
+		r.Activity = append(r.Activity, "a blocked key goes on when its failed record is done or parked. Until then, other tools show its whole partition as lag")
+	}
 	if s.Missed != "" { // the broker has deleted messages that the consumers never got
 		r.Lagging = append(r.Lagging, s.Missed)
 	} else if len(s.PastLimits) > 0 {
 		r.NotChecked = append(r.NotChecked, "earlier losses, which the broker does not count: "+strings.Join(s.PastLimits, "; "))
 	}
-	hasNothingLeft := s.Ready+s.Unsettled+len(s.Blocked) == 0 && !s.Unwatched
+	hasNothingLeft := s.Ready+s.Unsettled+s.BehindKey+len(s.Blocked) == 0 && !s.Unwatched
 	if survey.Product == "Kafka" && s.Consumers > 0 && hasNothingLeft {
 		r.Activity = append(r.Activity, "the group has no record left to read, so even a new member gets only new ones")
 	}

@@ -26,6 +26,7 @@ type Partition struct {
 	Name        string `json:"name"`
 	Offset      int64  `json:"offset"`
 	Backlog     int64  `json:"backlog"`
+	BehindKey   int64  `json:"behind_key,omitempty"`
 	WaitSeconds int64  `json:"wait_seconds"`
 }
 

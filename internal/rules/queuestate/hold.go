@@ -115,9 +115,10 @@ func (r *holdRules) beginsWithHold(f finding) bool {
 	return beganTogether && !r.alarm.isOn() && !r.mayBeOrdinaryRetries
 }
 
-// mayComeWithHold reports whether f is a problem that the cause of a hold often brings too.
+// mayComeWithHold reports whether f is a problem that the cause of a hold often brings too. A hold's alarm does not say
+// that healthy keys have stopped, so it never covers that.
 func mayComeWithHold(f finding) bool {
-	return slices.Contains([]string{incident.Failing, incident.Stuck, incident.FallingBehind}, f.kind)
+	return !f.byKeys && slices.Contains([]string{incident.Failing, incident.Stuck, incident.FallingBehind}, f.kind)
 }
 
 // onlyHeldMessagesFail reports whether the failures of f seem to be just the held messages, which fail again at each
@@ -182,7 +183,11 @@ func (r *holdRules) unknownIfHoldIsUncounted(f finding) finding {
 
 // holdFinding returns the finding that names the hold as the queue's problem.
 func (r *holdRules) holdFinding(due bool) finding {
-	return finding{state: Failing, kind: incident.Held, since: r.hold.Since, reason: r.describeHold(), advice: r.advice(), due: due}
+	reason := r.describeHold()
+	if n := r.status.BehindKey; n > 0 {
+		reason += ", with " + textfmt.Amount(n, "message") + " behind a blocked key"
+	}
+	return finding{state: Failing, kind: incident.Held, since: r.hold.Since, reason: reason, advice: r.advice(), due: due}
 }
 
 // advice suggests a replay if some held messages have certainly failed. Otherwise it is empty.

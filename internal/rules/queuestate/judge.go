@@ -19,6 +19,7 @@ type finding struct {
 	lingers  bool   // its cause has gone, and it is only due because the queue has not caught up
 	reminder string // an opaque value; each new one announces the incident again
 
+	byKeys      bool // the messages of some keys have stopped the others
 	mayBeNormal bool // nothing but a wait is known to be wrong
 
 	// A list of queues has columns for the backlog, the wait and the failures, and should not repeat them in words. If

@@ -50,6 +50,8 @@ func (r Replica) Label() string {
 		return "unknown"
 	case r.Detached && r.is(condition.Well):
 		return "not attached"
+	case r.isBlockedByKeys():
+		return "blocked by keys"
 	case r.is(condition.Well), mostlySucceeds:
 		return "consuming"
 	case r.is(condition.Waiting):
@@ -75,6 +77,9 @@ func (r Replica) isFailingNow() bool {
 }
 
 func (r Replica) waitsForDependency() bool { return r.is(condition.Outage, condition.Waiting) }
+
+// isBlockedByKeys is false while the replica waits for a dependency, which is then why its keys wait.
+func (r Replica) isBlockedByKeys() bool { return r.BlockedByKeysSeconds > 0 && !r.waitsForDependency() }
 
 func (r Replica) consumes() bool {
 	return !r.Detached && !r.is(condition.Outage, condition.Paused, condition.Braked)

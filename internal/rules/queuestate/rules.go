@@ -46,7 +46,7 @@ type stateRules struct {
 // firstThatApplies tries the rules in their order. The last one applies to any queue.
 func (r *stateRules) firstThatApplies() (f finding) {
 	for _, rule := range []func() finding{
-		r.queueIsMissing, r.paused, r.braked, r.reportedByReplicas, r.withoutNumbers,
+		r.queueIsMissing, r.paused, r.braked, r.blockedByKeys, r.reportedByReplicas, r.withoutNumbers,
 		r.withoutConsumer, r.requeued, r.failing, r.delayed, r.fallback,
 	} {
 		f = rule()
@@ -139,6 +139,8 @@ func (r *stateRules) fallback() finding {
 		return finding{state: Unknown, reason: onlyFailuresText}
 	case s.Backlog > 0:
 		return r.fallbackWithBacklog()
+	case s.BehindKey > 0:
+		return finding{state: Idle, reason: "It has only messages that will be tried again, and later ones of their keys"}
 	case s.Retrying > 0 || s.Held > 0:
 		return finding{state: Idle, reason: "It has only messages that will be tried again"}
 	case s.Consumers == 0:

@@ -25,8 +25,10 @@ type site struct {
 	mainErrors                            map[string]string // by kind, as a read would find them
 	partitions                            []partitionLog    // on Kafka
 	logStart                              int64             // of the first partition
-	downUntil                             int64             // serve
-	busyUntil                             int64             // the consumer
+	behindKey, deletedBehindKey           int64             // there too, and not in its log
+	isLedgerFull                          bool
+	downUntil                             int64 // serve
+	busyUntil                             int64 // the consumer
 	maxWait                               time.Duration
 	guessed, noAcknowledgements           bool
 	phase                                 int64 // of the snapshots
@@ -153,7 +155,7 @@ func (s *site) steer(t *testing.T, c Change) {
 type partitionLog struct{ end, commit int64 }
 
 func (s *site) lookAtKafka() incident.Queue {
-	seen := incident.Queue{Consumers: s.consumers, Totals: &optional.Totals{}}
+	seen := incident.Queue{Consumers: s.consumers, Held: s.held, Totals: &optional.Totals{BehindKey: s.behindKey}}
 	var finished int64
 	for i, log := range s.partitions {
 		p := optional.Partition{Name: "orders/" + strconv.Itoa(i), End: log.end, Backlog: log.end - max(log.commit, 0)}
@@ -165,6 +167,13 @@ func (s *site) lookAtKafka() incident.Queue {
 		if i == 0 && s.logStart > max(log.commit, 0) {
 			p.Offset = optional.Counted(s.logStart)
 			p.Backlog = log.end - s.logStart
+			if log.commit >= 0 {
+				p.Deleted = s.logStart - log.commit
+			}
+		}
+		if i == 0 {
+			p.BehindKey, p.IsFull = s.behindKey, s.isLedgerFull
+			p.Deleted += s.deletedBehindKey
 		}
 		seen.Ready += p.Backlog
 		seen.Totals.Partitions = append(seen.Totals.Partitions, p)

@@ -103,6 +103,7 @@ type Status struct {
 	ArrivedPerMinute int64 `json:"arrived_per_minute"`
 
 	Backlog         int64     `json:"backlog"`
+	BehindKey       int64     `json:"behind_key,omitempty"` // wait for a failed message of their key, and are not in Backlog
 	Retrying        int64     `json:"retrying"`
 	Held            int64     `json:"held"` // still retried after their last attempt, or postponed by a handler
 	Consumers       int64     `json:"consumers"`

@@ -2,6 +2,7 @@ package queuestate
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -69,6 +70,7 @@ func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 		// postponed, are shown apart. Baseline.Retrying adds the retry queues of other libraries.
 		delayed := max(t.Baseline.DelayedOrHeld-max(t.Held, 0), 0)
 		s.Retrying = delayed + t.Baseline.Retrying
+		s.BehindKey = t.Baseline.BehindKey
 		s.DonePerMinute = t.Progress.perMinute(func(one step) int64 { return one.Done })
 		s.FailedPerMinute = t.Progress.perMinute(func(one step) int64 { return one.Failed })
 		s.ArrivedPerMinute = t.Progress.perMinute(func(one step) int64 { return one.Arrived })
@@ -103,7 +105,9 @@ func (b *statusBuilder) describeWaits() {
 func (q *Queue) Partitions() (all []Partition) {
 	w := &q.Track.Waits
 	for _, p := range w.Partitions {
-		all = append(all, Partition{Name: p.Name, Offset: p.Offset.Or(incident.Unknown), Backlog: p.size(), WaitSeconds: int64(p.wait(w.CountedAt).Seconds())})
+		all = append(all, Partition{
+			Name: p.Name, Offset: p.Offset.Or(incident.Unknown), Backlog: p.size(), BehindKey: p.BehindKey, WaitSeconds: int64(p.wait(w.CountedAt).Seconds()),
+		})
 	}
 	return all
 }
@@ -117,6 +121,10 @@ func (b *statusBuilder) describeReports() {
 	s.Causes = b.reporting.causes()
 	if consuming := len(b.reporting.matching(Replica.consumes)); consuming > 0 {
 		s.Consumers = max(s.Consumers, int64(consuming))
+	}
+	if blocked := len(b.reporting.matching(Replica.isBlockedByKeys)); blocked > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("in %d of %s, messages that wait for their key leave no room for other keys. A restart does not help",
+			blocked, textfmt.Count(len(b.reporting), "replica")))
 	}
 	var done, failed int64
 	var lastReportedSuccess time.Time

@@ -66,6 +66,9 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 		}
 	}
 	t.subtractReturned(seen.Held)
+	if seen.Totals == nil && seen.Ready > 0 && t.Baseline != nil { // a depth includes what waits behind a blocked key
+		seen.Ready = max(seen.Ready-t.Baseline.BehindKey, 0)
+	}
 
 	// A depth without a count of consumers may include delayed messages, as that of SQS does.
 	hasRecentCounters := t.Baseline != nil && now.Sub(t.AnsweredAt) < time.Minute

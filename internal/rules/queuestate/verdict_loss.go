@@ -11,7 +11,7 @@ import (
 // lossWarning says how the broker deletes messages during the problem f, or may do so. Otherwise it is empty.
 func (j *judge) lossWarning(f finding) string {
 	t := &j.queue.Track
-	onlyHeld := f.kind == incident.Held && j.status.Backlog == 0
+	onlyHeld := f.kind == incident.Held && j.status.Backlog+j.status.BehindKey == 0
 	concernsBacklog := f.kind != "" && f.kind != incident.Untaken && !onlyHeld // Untaken is about dead letters
 	switch {
 	case !concernsBacklog, !j.fresh:
@@ -22,6 +22,8 @@ func (j *judge) lossWarning(f finding) string {
 		return "The broker has deleted unread messages"
 	case t.Abandoned > 0:
 		return "The broker has given up on " + textfmt.Amount(t.Abandoned, "message") + ", and will not deliver them again"
+	case f.kind == incident.Held && j.status.Backlog == 0: // the consumer parks a blocked key's messages before they expire
+		return ""
 	case lacksDeadLetterQueue(t.Limits):
 		return j.lossWithoutDeadLetterQueue(f)
 	}

@@ -57,6 +57,9 @@ type partition struct {
 	Offset, Finished optional.Count `json:",omitzero"`  // both are absent if the group has no commit
 	FirstEnd         int64          `json:",omitempty"` // the partition's end offset when it was first polled
 	Blocked          int64          `json:",omitempty"` // the records that wait behind an open transaction
+	BehindKey        int64          `json:",omitempty"`
+	Deleted          int64          `json:",omitempty"`
+	FullSince        time.Time      `json:",omitzero"` // since when blocked keys have filled its ledger at each poll
 }
 
 // queuePart is one of the backlogs of a queue. partition is nil unless the backlog is that of a partition.
@@ -114,7 +117,7 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 			size = min(size, growth(p.FirstEnd, current.End))
 		}
 		leftOut += current.Backlog - size
-		lostWaitingRecords := p.size() > 0 && deletedUnread(current.Offset, current.Finished) > deletedUnread(p.Offset, p.Finished)
+		lostWaitingRecords := p.size()+p.BehindKey > 0 && current.Deleted > p.Deleted
 		if lostWaitingRecords {
 			w.LostAt = poll.now
 		}
@@ -122,15 +125,15 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 		p.Finished = current.Finished
 		p.Offset = current.Offset
 		p.Blocked = current.Blocked
+		p.BehindKey = current.BehindKey
+		p.Deleted = current.Deleted
+		p.FullSince = earlier(p.FullSince, poll.now)
+		if !current.IsFull {
+			p.FullSince = time.Time{}
+		}
 		w.Partitions = append(w.Partitions, p)
 	}
 	return leftOut
-}
-
-// deletedUnread is how many records of a partition retention has deleted before the group read them. offset is that of
-// the first unfinished record that still exists, and finished counts the records that the group has finished.
-func deletedUnread(offset, finished optional.Count) int64 {
-	return growth(finished.Or(0), offset.Or(0))
 }
 
 // noteOvertaken updates Overtaken. Unacknowledged messages count as overtaken once the queue has nothing ready, and two

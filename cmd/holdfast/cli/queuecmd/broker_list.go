@@ -81,7 +81,7 @@ func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
 		r.NoteEmbeddedFolder()
 		return nil
 	}
-	table := render.Table{Headers: []string{"QUEUE", "FAILED", "RETRYING", "WAITING", "ERROR"}}
+	table := render.Table{Headers: []string{"QUEUE", "FAILED", "RETRYING", "WAITING", "BEHIND A KEY", "ERROR"}}
 	for _, s := range all {
 		if r.JSON() {
 			if err := s.Print(r); err != nil {
@@ -92,13 +92,22 @@ func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
 		if len(s.Errors) > 0 {
 			example = s.Errors[0].Error
 		}
-		table.AddRow(render.Printable(s.Queue), s.FailedText(), queuesession.CountText(s.AllRetrying()), queuesession.CountText(s.Waiting), render.Printable(example))
+		table.AddRow(render.Printable(s.Queue), s.FailedText(), queuesession.CountText(s.AllRetrying()), queuesession.CountText(s.Waiting),
+			behindKeyText(s.BehindKey), render.Printable(example))
 	}
 	if r.JSON() {
 		return nil
 	}
 	table.DropEmptyColumns()
 	return r.PrintTable(&table)
+}
+
+// behindKeyText is empty for none, so that a table drops the column if no key is blocked.
+func behindKeyText(n int64) string {
+	if n == 0 {
+		return ""
+	}
+	return textfmt.Number(n)
 }
 
 func noteGaps(r *cmdutil.Runtime, gaps []queues.Gap) {

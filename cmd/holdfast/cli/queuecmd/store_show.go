@@ -123,7 +123,8 @@ func printIncident(store *storesession.Session, s *queuestate.Status) {
 // failure store.
 func summaryOf(store *storesession.Session, s *queuestate.Status) *queuesession.Summary {
 	sum := &queuesession.Summary{
-		Waiting: s.Backlog, Retrying: s.Retrying, Held: s.Held, Postponed: s.Postponed, Parked: queuesession.Uncounted, FailedCount: s.FailedCount,
+		Waiting: s.Backlog, BehindKey: s.BehindKey, Retrying: s.Retrying, Held: s.Held, Postponed: s.Postponed,
+		Parked: queuesession.Uncounted, FailedCount: s.FailedCount,
 	}
 	// If Held is unknown but the total of failed messages is exact, use the held part of that total. This happens if
 	// the queue has no hold queue, and on Pub/Sub, which gives no other numbers.
@@ -139,13 +140,13 @@ func summaryOf(store *storesession.Session, s *queuestate.Status) *queuesession.
 }
 
 func printPartitions(store *storesession.Session, all []queuestate.Partition) {
-	table := render.Table{Headers: []string{"PARTITION", "WAIT", "WAITING", "OFFSET"}}
+	table := render.Table{Headers: []string{"PARTITION", "WAIT", "WAITING", "BEHIND A KEY", "OFFSET"}}
 	for _, p := range all {
 		offset := "no commit"
 		if p.Offset >= 0 {
 			offset = fmt.Sprint(p.Offset)
 		}
-		table.AddRow(p.Name, waitText(p.WaitSeconds), queuesession.CountText(p.Backlog), offset)
+		table.AddRow(p.Name, waitText(p.WaitSeconds), queuesession.CountText(p.Backlog), behindKeyText(p.BehindKey), offset)
 	}
 	store.PrintRows(table)
 }

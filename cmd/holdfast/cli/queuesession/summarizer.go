@@ -31,7 +31,7 @@ func (s Summarizer) Summarize(ctx context.Context, listings []queues.Listing, kn
 	for i, counts := range s.newCounter().Count(ctx, listings, known) {
 		summary := Summary{
 			Type: "queue_summary", Queue: listings[i].Source,
-			Waiting: counts.Waiting, WithConsumers: counts.WithConsumers, Retrying: counts.Retrying,
+			Waiting: counts.Waiting, WithConsumers: counts.WithConsumers, BehindKey: counts.BehindKey, Retrying: counts.Retrying,
 			Held: counts.Held, Postponed: counts.Postponed, HasNoReader: counts.HasNoReader,
 			Parked: counts.Parked, ParkedAtMost: counts.ParkedAtMost,
 		}

@@ -40,6 +40,9 @@ type Summary struct {
 	// WithConsumers is how many of Waiting are delivered, but not acknowledged.
 	WithConsumers int64 `json:"with_consumers,omitempty"`
 
+	// BehindKey is how many wait for a failed message of their key. Waiting leaves them out.
+	BehindKey int64 `json:"behind_key,omitempty"`
+
 	// ParkedAtMost says that Parked may include messages of other queues.
 	ParkedAtMost bool `json:"parked_at_most,omitempty"`
 
@@ -92,7 +95,11 @@ func (s *Summary) unfailedText() string {
 	if s.mayPostponeMore {
 		retrying = "at least " + retrying
 	}
-	return fmt.Sprintf("%s retrying, %s waiting%s", retrying, CountText(s.Waiting), s.consumersText())
+	text := fmt.Sprintf("%s retrying, %s waiting%s", retrying, CountText(s.Waiting), s.consumersText())
+	if s.BehindKey > 0 {
+		text += ", " + CountText(s.BehindKey) + " behind a blocked key"
+	}
+	return text
 }
 
 func (s *Summary) consumersText() string {

@@ -1,0 +1,196 @@
+package kafkaops
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+var errCustomerIsDown = errors.New("the customer's server is down")
+
+// produceKeys writes rounds of one record for each key to partition 0. They are old enough to count as late.
+func (s *site) produceKeys(rounds int, keys ...string) {
+	var records []*kgo.Record
+	for _, key := range slices.Repeat(keys, rounds) {
+		records = append(records, &kgo.Record{Topic: s.topic, Key: []byte(key), Value: []byte(key), Timestamp: time.Now().Add(-10 * time.Minute)})
+	}
+	s.produce(records...)
+}
+
+// consumeKeys starts a consumer whose handler does what a record's key begins with.
+func (s *site) consumeKeys(backoff time.Duration) (c *holdfast.Consumer, stop func()) {
+	c, err := holdfast.NewConsumer(s.open(s.url), holdfast.ConsumerConfig{
+		Queue: s.queue, Observer: holdfast.Observers(), Policy: holdfast.Policy{Ladder: []time.Duration{backoff}, Hold: time.Hour},
+		Handler: func(ctx context.Context, m *holdfast.Message) error {
+			switch what, _, _ := strings.Cut(string(m.Body), "-"); what {
+			case "fail":
+				return errCustomerIsDown
+			case "hold":
+				return holdfast.Hold(errCustomerIsDown)
+			case "hang":
+				<-s.Context().Done()
+			}
+			return nil
+		},
+	})
+	s.must(err)
+	ctx, cancel := context.WithCancel(s.Context())
+	var running sync.WaitGroup
+	running.Go(func() { _ = c.Run(ctx) })
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	s.Cleanup(stop)
+	return c, stop
+}
+
+func (s *site) awaitCounts(failed, behindKey, ready int64) {
+	s.Helper()
+	s.eventually(fmt.Sprintf("%d have failed, with %d behind them, and %d are ready", failed, behindKey, ready), func() bool {
+		t, err := s.driver.Totals(s.Context(), s.queue)
+		return err == nil && t.DelayedOrHeld == failed && t.BehindKey == behindKey && t.Ready.Or(-1) == ready
+	})
+}
+
+// fillLedger lets more keys fail than a ledger can list. A healthy record follows them.
+func (s *site) fillLedger() *holdfast.Consumer {
+	var keys []string
+	for i := range 400 {
+		keys = append(keys, fmt.Sprint("fail-", i), fmt.Sprint("good-", i%7))
+	}
+	s.produceKeys(7, keys...)
+	c, _ := s.consumeKeys(time.Hour)
+	return c
+}
+
+func TestBlockedKey_is_no_backlog_and_no_stuck_partition(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produceKeys(2000, "fail-anna", "good") // these become a tail
+		s.produceKeys(5, "fail-bert", "good")    // these stay open
+		s.produceKeys(3, "fail-bert")            // these lie beyond the ledger's end
+		c, stop := s.consumeKeys(time.Hour)
+		s.awaitCounts(2, 2006, 0)
+		s.run(testenv.ExitOK, "queue $Q", "0 failed, 2 retrying, 0 waiting, 2,006 behind a blocked key", errCustomerIsDown.Error(), "!HF13", "!did not move", "!no record left")
+		s.run(testenv.ExitOK, "queue $Q --output json", `"behind_key":2006`, `"waiting":0`)
+		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on warning", "!HF135", "!stays at offset")
+		if check := c.Check(); check.Reason == health.BlockedByKeys {
+			s.Errorf("%+v", check)
+		}
+
+		stop()
+		s.produceKeys(4, "good")
+		s.run(testenv.ExitOK, "queue $Q", "2 retrying, 4 waiting, 2,006 behind a blocked key", "HF130")
+	})
+}
+
+func TestBlockedKey_does_not_hide_a_stuck_partition(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produceKeys(3, "fail-anna", "good")
+		s.consumeKeys(time.Hour)
+		s.awaitCounts(1, 2, 0)
+		s.produceKeys(1, "hang")
+		s.run(testenv.ExitIncomplete, doctor, "HF135", "partition 0 stays at offset 6", "!ledger")
+	})
+}
+
+func TestBlockedKey_whose_records_were_deleted_is_reported(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produceKeys(2000, "fail-anna", "good")
+		_, stop := s.consumeKeys(time.Hour)
+		s.awaitCounts(1, 1999, 0)
+		stop()
+		var below kadm.Offsets
+		below.AddOffset(s.topic, 0, 1000, -1)
+		_, err := s.admin.DeleteRecords(s.Context(), below)
+		s.must(err)
+		s.run(testenv.ExitOK, "queue $Q", "HF131", "offsets 0 to 999 of partition 0 were deleted")
+	})
+}
+
+func TestFullLedger_shows_in_health_and_queue(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		c := s.fillLedger()
+		s.eventually("health says so", func() bool { return c.Check().Reason == health.BlockedByKeys })
+		s.run(testenv.ExitOK, "queue $Q", "error HF135: blocked keys have filled the ledger of 1 partition", "partition 0 has 400 blocked keys",
+			"holdfast resume $Q", "holdfast park $Q", "!fail-1")
+	})
+}
+
+// sibling is another queue in the same namespace.
+func (s *site) sibling(name string) *site {
+	other := *s
+	other.topic, other.group = s.createTopic(s.name+"-"+name), s.name+"-"+name
+	other.queue = other.topic + "/" + other.group
+	other.commit(other.group, 0)
+	return &other
+}
+
+// watchQueues starts serve, and returns its address, and a function that returns the alarms about a queue.
+func (s *site) watchQueues(all ...*site) (address string, alarms func(*site) string) {
+	var mu sync.Mutex
+	var texts, names []string
+	webhook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var alarm struct{ Kind, Text string }
+		if json.NewDecoder(r.Body).Decode(&alarm) == nil && alarm.Kind != "found" {
+			mu.Lock()
+			defer mu.Unlock()
+			texts = append(texts, alarm.Text)
+		}
+	}))
+	s.Cleanup(webhook.Close)
+	for _, one := range all {
+		names = append(names, one.queue)
+	}
+	s.write("serve.yaml", fmt.Sprintf("webhook: {url: '%s'}\nbrokers: {default: {namespace: %s, queues: [%s]}}\n", webhook.URL, s.name, strings.Join(names, ", ")))
+	address = testenv.FreeAddress(s)
+	s.start("serve --config serve.yaml --log-level error --listen " + address)
+	return "http://" + address, func(of *site) string {
+		mu.Lock()
+		defer mu.Unlock()
+		return strings.Join(slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return !strings.Contains(text, of.queue) }), "\n")
+	}
+}
+
+func TestServe_alarms_for_what_blocked_keys_do_and_not_for_their_lag(t *testing.T) {
+	onEachKafka(t, func(quiet *site) {
+		held, full, hung, expiring := quiet.sibling("held"), quiet.sibling("full"), quiet.sibling("hung"), quiet.sibling("expiring")
+		for s, key := range map[*site]string{quiet: "fail", held: "hold", hung: "fail", expiring: "fail"} {
+			s.produceKeys(2000, key, "good")
+			s.consumeKeys(time.Hour)
+			s.awaitCounts(1, 1999, 0)
+		}
+		full.fillLedger()
+		address, alarms := quiet.watchQueues(quiet, held, full, hung, expiring)
+		quiet.awaitPage(address+"/queue?broker=default&queue="+expiring.queue, "1,999 more wait behind a blocked key")
+		quiet.awaitPage(address+"/metrics", `queue="`+quiet.queue+`",role="waiting"`)
+
+		hung.produceKeys(1, "hang")
+		_, err := quiet.admin.AlterTopicConfigs(quiet.Context(), []kadm.AlterConfig{{Name: "retention.bytes", Value: new("1")}}, expiring.topic)
+		quiet.must(err)
+		for s, text := range map[*site]string{
+			held: "with 1,999 messages behind a blocked key", full: "Blocked keys have filled the ledger", hung: "STUCK", expiring: "its key was blocked for so long",
+		} {
+			testenv.Eventually(s, 2*patience, "an alarm says: "+text, func() bool { return strings.Contains(alarms(s), text) })
+			s.Log(alarms(s))
+		}
+		if text := alarms(quiet); text != "" || strings.Contains(alarms(held), "STUCK") || strings.Contains(alarms(hung), "ledger") {
+			quiet.Errorf("false alarms among:\n%s\n%s\n%s", text, alarms(held), alarms(hung))
+		}
+	})
+}

@@ -60,6 +60,7 @@ type Delivery[T any] struct {
 	state            deliveryState
 	generation       int       // each call of Consume restarts the count against the prefetch; its call's number
 	started          bool      // work on it has begun
+	kept             bool      // it has waited in the consumer: see keep.go
 	arrivalSeq       int       // its place in the order in which the session's deliveries arrived
 	expiresAt        time.Time // the lease can be relied on until then
 	renewing         bool      // a renewal is in flight, so the old or the new lease may apply

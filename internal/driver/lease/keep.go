@@ -1,6 +1,6 @@
 package lease
 
-// A retry normally waits in the broker. If that would cost a message its position in its group, or its last delivery,
+// A retry or a hold normally waits in the broker. If that would cost a message its position in its group, or its last delivery,
 // the consumer may keep the delivery open instead, and the session goes on renewing its lease. A kept delivery stops
 // counting against the prefetch, so that messages with other keys still flow.
 
@@ -29,6 +29,7 @@ func (d *Delivery[T]) Keep() {
 	s := d.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	d.kept = true
 	s.leavePrefetch(d)
 	for _, behind := range s.unread {
 		if d.Key != "" && behind.Key == d.Key {
@@ -36,6 +37,47 @@ func (d *Delivery[T]) Keep() {
 		}
 	}
 	s.broadcast()
+}
+
+// Behind implements optional.KeepableDelivery.
+func (d *Delivery[T]) Behind() (n int) {
+	s := d.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, other := range s.unread {
+		if d.Key != "" && other.Key == d.Key {
+			n++
+		}
+	}
+	return n
+}
+
+// KeptFillPrefetch implements optional.Keeper. It first uses the room that has become free outside the prefetch.
+func (s *Session[T]) KeptFillPrefetch() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.prefetch == 0 || s.prefetchUsed < s.prefetch {
+		return false
+	}
+	onlyKept := true
+	for d := range s.unsettled {
+		if d.state == stateOpen && (d.kept || s.isBehindKept(d)) {
+			s.leavePrefetch(d)
+		} else if d.generation == s.generation {
+			onlyKept = false
+		}
+	}
+	if s.prefetchUsed < s.prefetch {
+		s.broadcast()
+		return false
+	}
+	return onlyKept
+}
+
+// isBehindKept reports whether d waits for a kept delivery of its key. The lock is held.
+func (s *Session[T]) isBehindKept(d *Delivery[T]) bool {
+	first := s.activeByKey[d.Key]
+	return first != nil && first != d && first.kept && first.state == stateOpen
 }
 
 // leavePrefetch stops counting d against the prefetch. The lock is held.

@@ -160,7 +160,8 @@ func (s *Session[T]) AwaitPause(ctx context.Context) {
 
 // Receive implements [broker.Session]. When a paused session has nothing left that may run, it returns
 // [broker.ErrPaused] and releases the unread messages, such as those behind another with the same key. Waiting for that
-// other one could deadlock: the caller might not settle it until it has received everything.
+// other one could deadlock: the caller might not settle it until it has received everything. Those behind a kept
+// delivery stay, because each release would bring them closer to the broker's limit on deliveries.
 func (s *Session[T]) Receive(ctx context.Context) (broker.Delivery, error) {
 	for {
 		s.mu.Lock()
@@ -169,7 +170,7 @@ func (s *Session[T]) Receive(ctx context.Context) (broker.Delivery, error) {
 		changed := s.nextChange()
 		paused := s.prefetch == 0 && !s.fetching // and no request can bring more
 		if err == nil && d == nil && paused {
-			s.releaseAsync(s.takeUnread(func(*Delivery[T]) bool { return true }))
+			s.releaseAsync(s.takeUnread(func(d *Delivery[T]) bool { return !s.isBehindKept(d) }))
 			err = broker.ErrPaused
 		}
 		s.mu.Unlock()
@@ -406,6 +407,9 @@ func (s *Session[T]) Enqueue(list ...*Delivery[T]) {
 		s.prefetchUsed++
 		s.unsettled[d] = true
 		s.unread = append(s.unread, d)
+		if s.isBehindKept(d) {
+			s.leavePrefetch(d)
+		}
 		urgent = urgent || d.expiresAt.Sub(now) < s.config.Lease/2
 	}
 	s.ackCopied() // takes redeliveries of copied messages out of unread again

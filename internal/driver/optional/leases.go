@@ -9,6 +9,15 @@ type KeepableDelivery interface {
 
 	// Keep takes the delivery out of the prefetch, with the later messages of its ordering key, so that other keys go on.
 	Keep()
+
+	// Behind returns how many messages the driver holds back until this one is settled.
+	Behind() int
+}
+
+// Keeper is a session whose deliveries are [KeepableDelivery]. Only so many of them can leave the prefetch.
+type Keeper interface {
+	// KeptFillPrefetch reports whether no message can come, because of kept deliveries and those behind them.
+	KeptFillPrefetch() bool
 }
 
 // HeldInPlace is a session whose held messages can wait ahead of the rest of their keys. It delivers those with

@@ -25,7 +25,11 @@ type earlyRuns struct {
 
 // startEarlyRuns has one held message run in each interval, until the session stops.
 func (s *consumerSession) startEarlyRuns() {
-	if s.early.held, _ = s.driver.(optional.HeldInPlace); s.early.held == nil {
+	s.early.held, _ = s.driver.(optional.HeldInPlace)
+	if s.keepsPlaces() {
+		s.early.held = &s.kept
+	}
+	if s.early.held == nil {
 		return
 	}
 	s.consumer.wg.Go(func() {

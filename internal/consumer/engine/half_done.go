@@ -144,7 +144,7 @@ func (j *job) carryThroughRedelivery() (isCarried, needsCopy bool) {
 		d.Kept = j.keepable != nil && d.WholeWait() <= f.KeepableFor
 		return false, false
 	}
-	_, wasKept := j.delivery.(*keptDelivery) // then the broker's message may lack what deliveredNote has
+	wasKept := j.kept != nil // then the broker's message may lack what deliveredNote has
 	isMissing := wasKept || j.note.number != j.deliveredNote()
 	return f.CanHold, f.CanHold && isMissing // the copy waits in the hold queue
 }

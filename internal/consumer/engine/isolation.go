@@ -62,9 +62,12 @@ func (d *dispatcher) runIsolated(ctx context.Context) error {
 		d.pending.requeueMatching(min(suspectsAtOnce, len(d.pending)), func(*job) bool { return true })
 		d.pending.requeueMatching(1, func(j *job) bool { return !d.crashes.isSuspect(j) || d.crashes.nearParking(j) })
 	}
+	staysInOrder := d.isolatesInOrder()
 	var innocents, suspects, rest []*job
 	for i, j := range d.pending {
 		switch {
+		case staysInOrder && (len(rest) > 0 || i >= suspectsAtOnce || !d.crashes.isSuspect(j)):
+			rest = append(rest, j)
 		case !d.crashes.isSuspect(j):
 			innocents = append(innocents, j)
 		case i == 0, len(suspects) < suspectsAtOnce && !d.crashes.nearParking(j):
@@ -86,6 +89,22 @@ func (d *dispatcher) runIsolated(ctx context.Context) error {
 	}
 	d.crashes.maxSuspectsAtOnce = min(2*d.crashes.maxSuspectsAtOnce, d.consumer.cfg.Concurrency)
 	return d.startFlow(ctx, flowNoPrefetch)
+}
+
+// isolatesInOrder reports whether the jobs behind the first suspects stay pending, because a requeue, or running the
+// innocent ones first, would break the order of OrderBy. Two deploys make suspects of all messages that wait in their
+// places. Once one is close to being parked, finding the cause of the crashes matters more, which is reported.
+func (d *dispatcher) isolatesInOrder() bool {
+	if d.consumer.keys == nil || d.session.caps.Order != broker.OrderQueue {
+		return false
+	}
+	if !slices.ContainsFunc(d.pending, func(j *job) bool { return d.crashes.isSuspect(j) && d.crashes.nearParking(j) }) {
+		return true
+	}
+	if len(d.pending) > 1 {
+		d.consumer.warnOfLostPlace(d.pending[1], "later messages of its key can pass it, because "+lostToDeliveries)
+	}
+	return false
 }
 
 // runPendingDownTo admits jobs until n are pending or the consumer halts. Then it waits for the running ones.

@@ -67,23 +67,25 @@ func TestOrderBy(t *testing.T) {
 	}
 	failure := errors.New("no")
 	for name, c := range map[string]struct {
-		first         func(*holdfast.Message) error
-		loose, strict string
+		first func(*holdfast.Message) error
+		want  string
 	}{
-		"slow":    {once(func() error { return nil }), "b1 a1 a2", "b1 a1 a2"},
-		"retried": {once(func() error { return failure }), "b1 a2 a1", "b1 a1 a2"},
-		"held":    {once(func() error { return holdfast.Hold(failure) }), "b1 a2 a1", "b1 a1 a2"},
-		"parked":  {once(func() error { return holdfast.Park(failure) }), "b1 a2", "b1 a2"},
-		"goexit":  {once(func() error { runtime.Goexit(); return nil }), "b1 a2 a1", "b1 a1 a2"},
-		"hanging": {once(func() error { <-time.After(time.Hour); return failure }), "b1 a2 a1", "b1 a1 a2"},
+		"slow":    {once(func() error { return nil }), "b1 a1 a2"},
+		"retried": {once(func() error { return failure }), "b1 a1 a2"},
+		"held":    {once(func() error { return holdfast.Hold(failure) }), "b1 a1 a2"},
+		"parked":  {once(func() error { return holdfast.Park(failure) }), "b1 a2"},
+		"goexit":  {once(func() error { runtime.Goexit(); return nil }), "b1 a1 a2"},
+		"hanging": {once(func() error { <-time.After(time.Hour); return failure }), "b1 a1 a2"},
 	} {
-		for strict, want := range map[bool]string{false: c.loose, true: c.strict} {
+		for _, strict := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/strict=", strict), func(t *testing.T) {
 				var log callLog
-				withConsumer(t, orderedConfig(&log, strict, c.first), func(tr *fixture) {
+				cfg := orderedConfig(&log, strict, c.first)
+				cfg.Policy.Timeout = time.Minute // the default is longer than a message keeps its place
+				withConsumer(t, cfg, func(tr *fixture) {
 					tr.publish("a1", "a2", "b1")
 					tr.advance(2 * time.Hour)
-					log.want(tr, want)
+					log.want(tr, c.want)
 				})
 			})
 		}

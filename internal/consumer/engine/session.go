@@ -41,7 +41,7 @@ type consumerSession struct {
 
 	handingOver atomic.Bool // the session ends to give its partitions away; set before stopCtx ends
 
-	due    dueRetries   // retries that have waited in the consumer
+	kept   keptMessages // those that wait in the consumer for their next attempt
 	strict *strictQueue // makes messages wait for earlier ones of their key; nil without StrictOrder
 	early  earlyRuns
 }
@@ -55,7 +55,7 @@ func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.Canc
 		// it reports itself as attached, and stays ready. Otherwise Kubernetes would take the pod's other traffic away.
 		s.consumer.status.set(StateAttached, nil)
 	}
-	s.due.jobs = make(chan dueRetry)
+	s.kept.consumer = s.consumer
 	var stop context.CancelFunc
 	s.stopCtx, stop = context.WithCancel(ctx)
 	if s.consumer.cfg.StrictOrder {
@@ -87,6 +87,7 @@ func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.Canc
 	}
 	closeCtx, cancel := context.WithTimeout(s.consumer.shutdownCtx, timeout)
 	defer cancel()
+	defer s.endPlaces()
 	return errors.Join(err, s.driver.Close(closeCtx))
 }
 
@@ -109,6 +110,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 		case <-poll.C:
 			s.consumer.copies.Poll() // notes whether the broker has stopped confirming them
 			s.bypassStuckCopies()
+			s.reviewKept()
 			s.consumer.reviewGrownPrefetch() // lets it shrink even if no message comes
 			s.consumer.reviewSlowKeys()      // lets the dispatcher fetch past them
 			s.consumer.saturation.poll(s)    // warns if a higher Concurrency would be faster

@@ -33,9 +33,11 @@ func (j *job) settle() {
 		return
 	}
 	if j.decision.Kept { // the retry waits in the consumer, unacknowledged: see kept.go
-		j.keepable.Keep() // the driver takes it out of the prefetch
 		j.settleStart = time.Now()
 		j.keep(j.settleStart) // schedules the next attempt
+		return
+	}
+	if j.waitInPlace() { // so does one that the rest of its key must not pass: see place.go
 		return
 	}
 	settlement := broker.Settlement{
@@ -90,6 +92,7 @@ func (j *job) onSettled(err error) {
 		j.wakeHeldAfterSuccess()
 		j.recordFate(j.decision.Fate)
 		j.emitFate()
+		j.warnIfPassed()
 	case errors.Is(err, broker.ErrRefused), errors.Is(err, broker.ErrUnrouted):
 		// The broker has rejected the copy for now, or has no queue for it. Both may be temporary.
 		j.emitUnsettled(err, true)
@@ -110,6 +113,7 @@ func (j *job) recordFate(fate broker.Fate) {
 	j.endCopyWait()
 	j.session.consumer.counts.addSettled(fate)
 	j.strict.releaseKey(fate) // with StrictOrder, the next message of its key may normally run now
+	j.releasePlace()
 }
 
 // beginCopyWait records that the message stays unacknowledged until the broker confirms its copy.
@@ -262,6 +266,9 @@ func (j *job) emitFate() {
 	}
 	if j.decision.HeldForService() {
 		ev.Text = "its last attempt has failed, but the service may be at fault: it is held, and comes back by itself"
+	}
+	if passed := j.passedText(); passed != "" {
+		ev.Text = passed
 	}
 	ev.Settling = ev.Time.Sub(j.settleStart)
 	if fateLeavesCopy[j.decision.Fate] && j.err != nil {

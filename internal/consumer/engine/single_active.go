@@ -84,6 +84,7 @@ func (d *dispatcher) yieldSingleActive(ctx context.Context) (checkAgain bool, er
 		return true, nil
 	}
 	hadHandlers := d.consumer.slots.Busy() != 0
+	d.session.giveUpPlaces()
 	// Wait until only the pending jobs, which have not started, are in flight. A handler that ignores its timeout is
 	// left behind after AbandonAfter. Twice that leaves a margin, since timeouts are checked only at intervals.
 	limit := d.consumer.handlerTimeout() + 2*slots.AbandonAfter

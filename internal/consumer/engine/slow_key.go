@@ -48,7 +48,7 @@ func (k *keyQueues) backlog(s *consumerSession, flow int) keyBacklog {
 		for _, w := range q.waiting {
 			count(w.job)
 		}
-		if busy := time.Since(q.busySince); len(q.waiting) > 0 && busy >= slowKeyThreshold {
+		if busy := time.Since(q.busySince); len(q.waiting) > 0 && q.blockedBy == nil && busy >= slowKeyThreshold {
 			b.slow = true
 			b.perJob = max(b.perJob, busy/time.Duration(max(q.finished, 1)))
 			b.measured = b.measured && q.finished > 0

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
@@ -131,14 +132,14 @@ func (s *consumerSession) awaitIdle(d time.Duration) bool {
 // requeueOnStop stops the flow and requeues the messages that have not started, if the broker would count the end of
 // the session against them. Otherwise two deploys in a row would make innocent messages look like the cause of a crash.
 func (d *dispatcher) requeueOnStop() {
-	d.reclaimWaiting() // the jobs that wait for their OrderBy key
+	d.reclaimKept()
 	if d.session.singleActive.receivesDuringStop() {
 		d.requeueOrAbandonPending()
 	}
 	// If a pause could break an order (mayPause is false), the session normally ends without one, and the broker counts
 	// a crash for each message. There are two reasons to pause and requeue all the same. The first is that some
 	// messages are suspects already, so that one more crash could park them.
-	endangersSuspects := !d.session.mayPause() && d.crashes.sawSuspect
+	endangersSuspects := !d.session.mayPause() && (d.crashes.sawSuspect || slices.ContainsFunc(d.pending, (*job).cameAsSuspect))
 	// The second is requeueNeedsCopy: the broker would count a plain release, and so the end of the session. A single
 	// active consumer must not pause here, since handlers may still run.
 	mustRequeue := d.session.requeueNeedsCopy() || endangersSuspects
@@ -173,6 +174,7 @@ func (s *consumerSession) requeueUnread() {
 	s.consumer.wg.Go(func() { // a settlement can block until the session is closed
 		defer cancel()
 		s.pauseFlow()
+		s.giveBackAllKept()
 		for {
 			delivery, err := s.driver.Receive(ctx)
 			if err != nil { // normally broker.ErrPaused: nothing is left
@@ -187,11 +189,17 @@ func (s *consumerSession) requeueUnread() {
 // requeueOrAbandon requeues a message if the broker does not count a plain release (FreeRelease), or if the end of the
 // session would make it a suspect or cost it an attempt. Otherwise it leaves the message to the end of the session.
 func (s *consumerSession) requeueOrAbandon(j *job) {
-	if s.caps.FreeRelease || j.driverFacts.Crashes+1 >= decide.SuspectThreshold(s.policy) || s.copySavesAttempt(j) {
+	becomesSuspect := max(j.driverFacts.Crashes, j.place.crashes)+1 >= decide.SuspectThreshold(s.policy)
+	if s.caps.FreeRelease || becomesSuspect || s.copySavesAttempt(j) || j.goesBackAsCopy() {
 		j.requeue()
 	} else {
 		s.abandon(1)
 	}
+}
+
+// cameAsSuspect reports whether j has waited in its place since it came as a suspect, which may be long ago.
+func (j *job) cameAsSuspect() bool {
+	return j.place.crashes >= decide.SuspectThreshold(j.session.policy)
 }
 
 // plainReleases is the number of deliveries for which a stop makes no copy of a message that has never failed, if that

@@ -61,6 +61,7 @@ type adaptiveTimeouts struct {
 	// Written by Run's goroutine between sessions, or by onOverdue.
 	maxAttempt      atomic.Int64 // limit for an attempt, where the broker allows less than the policy
 	maxPrefetchWait atomic.Int64 // limit for the wait of a prefetched message
+	maxPlace        atomic.Int64 // limit for the wait of a message that keeps its place
 	ignoredOnce     atomic.Bool  // adaptTimeouts has ignored one doubtful timeout, and will believe the next
 
 	fetchedPastKey atomic.Bool // since the last timeout, the dispatcher has taken more messages because of a slow key
@@ -80,6 +81,17 @@ func (t *adaptiveTimeouts) prefetchWaitLimit() time.Duration {
 		return min(defaultMaxPrefetchWait, learned)
 	}
 	return defaultMaxPrefetchWait
+}
+
+// placeLimit is how long a message may stay in the consumer to keep its place.
+func (t *adaptiveTimeouts) placeLimit() time.Duration {
+	limit := defaultPlaceLimit
+	for _, learned := range [...]time.Duration{time.Duration(t.maxPlace.Load()), t.attemptLimit() / 2} {
+		if learned > 0 {
+			limit = min(limit, learned)
+		}
+	}
+	return limit
 }
 
 // recordSettled notes that the broker accepted a settlement after a handler call of this length.
@@ -113,6 +125,9 @@ func (c *Consumer) onOverdue() {
 //
 // It changes nothing if the time went into something else.
 func (c *Consumer) adaptTimeouts() {
+	if c.adaptPlaceLimit() {
+		return
+	}
 	// BrokerTookBack records the timeout, and reports whether an outage may explain it.
 	if askCondition(c, func(m *condition.Machine, _ time.Time) bool { return m.BrokerTookBack() }) {
 		return
@@ -163,6 +178,26 @@ func (c *Consumer) adaptTimeouts() {
 		"the broker took a message away from a running handler after %v; from now on a handler gets %v for all calls of an attempt: "+
 			"set the handler's timeout below the broker's consumer timeout, divided by the number of those calls",
 		ran.Round(time.Millisecond), limit.Round(time.Millisecond))})
+}
+
+// shortestBrokerTimeout is half of the least consumer timeout that RabbitMQ supports.
+const shortestBrokerTimeout = 30 * time.Second
+
+// adaptPlaceLimit halves the time for which messages keep their places, if one of those had been here longer than any
+// other when the session ended. It reports whether it did.
+func (c *Consumer) adaptPlaceLimit() bool {
+	if c.keys == nil {
+		return false
+	}
+	kept := &c.session.Load().kept
+	kept.mu.Lock()
+	waited := kept.oldest
+	kept.mu.Unlock()
+	if inHandler, slotWait := c.slots.LongestElapsed(); waited <= max(inHandler+slotWait, c.prefetchWait(), shortestBrokerTimeout) {
+		return false
+	}
+	c.timeouts.maxPlace.Store(int64(waited / 2))
+	return true
 }
 
 var errGoexit = errors.New("the handler ended its goroutine instead of returning (runtime.Goexit, as a test's FailNow does)")

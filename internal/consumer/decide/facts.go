@@ -23,7 +23,7 @@ type Policy struct {
 
 	// ParkOnEvidence parks a message after its last attempt only if the service works for other messages, and otherwise
 	// holds it. It is set unless the user has configured the backoff, a brake or what follows the last attempt, or
-	// Request or StrictOrder is set.
+	// Request is set.
 	ParkOnEvidence bool
 
 	// BrakeProbesNew makes the brake judge the service by new messages, those that have not failed before. It is set

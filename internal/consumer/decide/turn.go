@@ -30,7 +30,7 @@ func (c *call) turn() (d Decision, granted bool) {
 	}
 	d = delay(f, condition.NextDelay(p.Ladder, wait), wait)
 	d.Kept = f.InGroup && wait <= f.KeepableFor
-	if f.BrokerCounts && !d.Kept {
+	if f.BrokerCounts && !d.Kept && !p.StrictOrder {
 		d = timedHold(d, wait)
 	}
 	d.IsTurn = true
@@ -46,7 +46,7 @@ func (c *call) canTakeTurn() bool {
 	case c.policy.StrictOrder:
 		// With a strict order, failed messages wait inside the consumer, and a hold ends as soon as one message
 		// succeeds. So a message that would be held needs no turn.
-		return !c.result.IsHold() && !f.BrokerCounts
+		return !c.result.IsHold()
 	case f.BrokerCounts:
 		return f.CanHold // its turn passes in the hold queue
 	}

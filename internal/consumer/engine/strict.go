@@ -58,6 +58,7 @@ type strictDispatcher struct {
 	crashes  *strictCrashRules
 
 	received  chan struct{} // closed when the goroutine of ensureFlow has ended; nil while deliveries are stopped
+	loaded    sync.Once     // the counts of an earlier consumer
 	nextProbe time.Time     // when the next message may test the service; zero while the brake is off
 }
 
@@ -65,6 +66,7 @@ type strictDispatcher struct {
 func (d *dispatcher) runStrict(ctx context.Context) {
 	s := &strictDispatcher{base: d, consumer: d.consumer, session: d.session, queue: d.session.strict, crashes: newStrictCrashRules(d.session)}
 	defer s.queue.close()
+	defer s.startSavingCounts(ctx)()
 	d.resetReceiveCtx(ctx) // others cancel d.receiveCtx to wake the dispatcher
 	err := s.awaitEarlierHandlers(ctx)
 	// A halted consumer normally takes no deliveries. But a paused member of a Kafka group must still join it, or the
@@ -133,6 +135,9 @@ func (s *strictDispatcher) accept(j *job) {
 	key := j.orderKey()
 	if s.session.ordersWholeQueue() {
 		key = s.consumer.cfg.Queue // any key that is not empty would do
+	}
+	if j.driverFacts.Redelivered {
+		s.loaded.Do(s.loadCounts)
 	}
 	s.queue.add(j, key)
 }
@@ -357,6 +362,8 @@ const (
 type crashEntry struct {
 	Unfinished int       `json:"unfinished"` // runs that began and never ended
 	At         time.Time `json:"at"`
+
+	Retry *storedRetry `json:"retry,omitempty"` // see strict_counts.go
 }
 
 // strictCrashRules decides which messages of a strict session are parked for their crashes. The dispatcher owns it, but any
@@ -443,6 +450,23 @@ func (c *strictCrashRules) judgeByCount(j *job, m *strictMessage) {
 
 // update changes the number of a message's unfinished runs.
 func (c *strictCrashRules) update(m *strictMessage, change func(unfinished int) int) error {
+	id := m.recordID()
+	return c.updateRecord(func(entries map[string]crashEntry) {
+		e := entries[id]
+		e.Unfinished, e.At = change(e.Unfinished), time.Now()
+		entries[id] = e
+	})
+}
+
+// recordID is what the record knows m by: a hash of its body and its id. The id alone would not do, because it may be
+// empty.
+func (m *strictMessage) recordID() string {
+	digest := m.digest()
+	return fmt.Sprintf("%x", sha256.Sum256(append(digest.body[:], digest.id...)))
+}
+
+// updateRecord lets change edit the entries of the record.
+func (c *strictCrashRules) updateRecord(change func(map[string]crashEntry)) error {
 	consumer := c.session.consumer
 	if consumer.status.snapshot().Blocked != "" {
 		// The broker accepts no publishes for now. The write would block, and each suspect would wait for its timeout.
@@ -452,16 +476,15 @@ func (c *strictCrashRules) update(m *strictMessage, change func(unfinished int) 
 	defer c.updating.Unlock()
 	ctx, cancel := context.WithTimeout(consumer.shutdownCtx, requestTimeout)
 	defer cancel()
-	// The record knows a message by a hash of its body and its id. The id alone would not do, because it may be empty.
-	digest := m.digest()
-	id := fmt.Sprintf("%x", sha256.Sum256(append(digest.body[:], digest.id...)))
 	return c.recorder.UpdateCrashRecord(ctx, func(record []byte) []byte {
 		var entries map[string]crashEntry
 		if json.Unmarshal(record, &entries) != nil || entries == nil { // there is no record yet, or it is damaged
 			entries = map[string]crashEntry{}
 		}
-		entries[id] = crashEntry{Unfinished: change(entries[id].Unfinished), At: time.Now()}
-		maps.DeleteFunc(entries, func(_ string, e crashEntry) bool { return e.Unfinished <= 0 || time.Since(e.At) > crashEntryLifetime })
+		change(entries)
+		maps.DeleteFunc(entries, func(_ string, e crashEntry) bool {
+			return e.Unfinished <= 0 && e.Retry == nil || time.Since(e.At) > crashEntryLifetime
+		})
 		if len(entries) == 0 {
 			return nil
 		}

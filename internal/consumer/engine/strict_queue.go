@@ -28,11 +28,15 @@ type strictQueue struct {
 	mu       sync.Mutex
 	byKey    map[string][]*strictMessage // oldest first; without the empty key
 	idle     map[*strictMessage]struct{} // all that are not active
+	failed   map[*strictMessage]struct{} // all with a retry
 	ready    []*strictMessage            // idle ones that may start, oldest first
 	active   int                         // how many run or are being settled
 	arrivals int                         // numbers the messages
 	closed   bool                        // the session is ending, which gives all unsettled messages back to the broker
 	held     heldMessages                // those that wait for a dependency
+
+	inherited  map[string]storedRetry // by recordID: what an earlier consumer has left in the crash record
+	hasUnsaved bool                   // the record is behind: see strict_counts.go
 }
 
 // strictMessage is a delivery that stays in the consumer through all its attempts.
@@ -51,6 +55,7 @@ func byArrival(a, b *strictMessage) int { return cmp.Compare(a.arrival, b.arriva
 
 func newStrictQueue(s *consumerSession) *strictQueue {
 	q := &strictQueue{session: s, changed: make(chan struct{}, 1), byKey: map[string][]*strictMessage{}, idle: map[*strictMessage]struct{}{}}
+	q.failed = map[*strictMessage]struct{}{}
 	q.held = heldMessages{queue: q, probes: map[*strictMessage]int{}}
 	return q
 }
@@ -85,6 +90,7 @@ func (q *strictQueue) add(j *job, key string) {
 // has failed here before and went back to the broker. The lock is held.
 func (q *strictQueue) scheduleOldest(m *strictMessage) {
 	m.retry = q.session.consumer.retries.take(m)
+	q.inherit(m)
 	q.schedule(m)
 }
 
@@ -153,7 +159,9 @@ func (q *strictQueue) retryLater(m *strictMessage, retry *retryState) {
 	q.mu.Lock()
 	defer q.unlockAndSignal()
 	q.active--
+	q.hasUnsaved = q.hasUnsaved || m.retry != retry
 	m.retry = retry
+	q.failed[m] = struct{}{}
 	if q.closed {
 		q.session.consumer.retries.save(m)
 		q.session.abandon(1)
@@ -168,6 +176,8 @@ func (q *strictQueue) finish(m *strictMessage, succeeded bool) {
 	q.mu.Lock()
 	defer q.unlockAndSignal()
 	q.active--
+	q.hasUnsaved = q.hasUnsaved || m.retry != nil
+	delete(q.failed, m)
 	q.held.finish(m, succeeded) // the success of a held message lets the other held ones run early
 	if waiting := q.byKey[m.key]; len(waiting) > 1 {
 		waiting[0] = nil // that is m; let it be collected
@@ -228,6 +238,7 @@ func (q *strictQueue) takeIdle(except *strictMessage) (jobs []*job) {
 		m.stopTimer()
 		delete(q.held.probes, m) // the set of held messages
 		delete(q.idle, m)
+		delete(q.failed, m)
 		q.session.consumer.retries.save(m)
 		jobs = append(jobs, m.received)
 	}
@@ -256,6 +267,8 @@ type retryState struct {
 	due     time.Time
 	held    bool // it waits in a hold that may end early
 	outage  bool // a dependency seems to be down, which a plain Hold does not say
+
+	failedAlone bool // see [broker.Settlement]
 }
 
 // attemptDelivery is a strictMessage as one attempt sees it. It has its own Message, because the handler of an earlier
@@ -290,10 +303,12 @@ func (m *strictMessage) newAttempt() (*job, *attemptDelivery) {
 		d.message.Redelivered = true
 		j.driverFacts.Capture = c
 		j.driverFacts.Crashes = c.Crashes
+		j.driverFacts.FailedAlone = m.retry.failedAlone
 		j.facts = j.session.factsOf(&d.message, &j.driverFacts)
 	}
 	// Waiting in the consumer needs no copy, so the broker's limits on copies do not apply: any delay or hold is
 	// possible, and no header is too large. To stamp is to write a crash into a copy's headers, which is not needed.
+	j.facts.KeepsPlace = true
 	j.facts.CanDelay = true
 	j.facts.CanHold = true
 	j.facts.CanStamp = true
@@ -329,7 +344,7 @@ func (j *job) retryInPlace() bool {
 	}
 	// A held message may run early, to test the dependency. If it is held again without a new lap, its old hold goes
 	// on, with the same due time. Only its trace hears of the attempt.
-	if fate == broker.FateHold && j.facts.EarlyRun && j.decision.Lap == j.facts.Lap {
+	if j.isHeldAgain() {
 		j.endSpan(j.newEvent(EventHeld, time.Until(d.owner.retry.due), j.err))
 		d.owner.queue.retryLater(d.owner, d.owner.retry)
 		return true
@@ -337,9 +352,7 @@ func (j *job) retryInPlace() bool {
 	j.decision = j.decision.InOneWait() // a broker may need several delays for one long wait, but a timer does not
 	j.settleStart = time.Now()
 	retry := &retryState{capture: newCapture(j, j.settleStart), due: j.settleStart.Add(j.decision.Wait)}
-	// A hold after the last attempt (Policy.HoldExhausted) is a long retry, and says nothing about a dependency. And a
-	// wait that the service has asked for must not end early.
-	retry.held = fate == broker.FateHold && !j.decision.Exhausted && !j.result.AsksForWait()
+	retry.held, retry.failedAlone = j.mayEndEarly(j.decision), j.decision.FailedAlone
 	retry.outage = retry.held && j.result.IsOutage()
 	j.reportReplayOutcome() // if an operator has replayed the message, and waits to hear how it went
 	j.session.consumer.counts.addReceived()
@@ -502,7 +515,8 @@ func (h *heldMessages) probe() {
 	h.scheduleProbe() // the next one, whatever becomes of this one
 	// m.timer is the message's own, for the end of its hold. One without it is already about to run, or running.
 	waiting := slices.DeleteFunc(slices.Collect(maps.Keys(h.probes)), func(m *strictMessage) bool { return m.timer == nil })
-	if len(waiting) == 0 || h.queue.session.consumer.halted() { // halted: by a pause, an outage or the brake
+	// During a halt one is enough. It is the brake's next probe, without which only the end of a hold would release that.
+	if len(waiting) == 0 || h.queue.session.consumer.halted() && len(h.queue.ready) > 0 {
 		return
 	}
 	next := slices.MinFunc(waiting, func(a, b *strictMessage) int {

@@ -3,13 +3,12 @@ package store
 // This file checks and converts the values that stores write: outbox entries, row ids and text.
 
 import (
-	"crypto/rand"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
+	"uuid"
 )
 
 // Validate returns [ErrConfig] for an entry that no store can keep, with the name of
@@ -94,16 +93,7 @@ func isLowerHex(c byte) bool {
 // NewID returns a UUID of version 7. Its first 48 bits are the time in milliseconds, so
 // ids that are made one after another are neighbours in an index. Nothing depends on
 // their order.
-func NewID() string {
-	var u [16]byte
-	_, _ = rand.Read(u[6:]) // never fails: see crypto/rand
-	now := uint64(time.Now().UnixMilli())
-	binary.BigEndian.PutUint32(u[0:], uint32(now>>16)) // the upper 32 of the 48 bits
-	binary.BigEndian.PutUint16(u[4:], uint16(now))     // and the lower 16
-	u[6] = u[6]&0x0f | 0x70                            // version 7
-	u[8] = u[8]&0x3f | 0x80                            // the variant of RFC 9562
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
-}
+func NewID() string { return uuid.NewV7().String() }
 
 // IsText reports whether every database can store s as text. PostgreSQL refuses invalid UTF-8 and zero bytes.
 func IsText(s string) bool { return utf8.ValidString(s) && !strings.ContainsRune(s, 0) }

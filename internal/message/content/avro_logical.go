@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"strings"
 	"time"
+	"uuid"
 
 	"golang.org/x/text/encoding/charmap"
 )
@@ -119,7 +120,7 @@ func (t *avroType) bytesValue(data string) *Value {
 	case t.logical == "big-decimal":
 		return unreadableValue(data)
 	case t.isUUID() && len(data) == t.size:
-		return stringValue(fmt.Sprintf("%x-%x-%x-%x-%x", data[:4], data[4:6], data[6:8], data[8:10], data[10:]))
+		return stringValue(uuid.UUID([]byte(data)).String())
 	}
 	text, _ := charmap.ISO8859_1.NewDecoder().String(data) // every byte has a character
 	v := stringValue(text)

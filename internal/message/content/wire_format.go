@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"uuid"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -66,18 +67,14 @@ func prefixFrames(data []byte) []frame {
 		long := frame{id: schemaID{"long id", fmt.Sprint(binary.BigEndian.Uint64(data[1:]))}, rest: data[longIDPrefixBytes:]}
 		return []frame{long, short}
 	case len(data) >= guidPrefixBytes && data[0] == magicGUID:
-		return []frame{{id: schemaID{"GUID", uuidText(data[1:])}, rest: data[guidPrefixBytes:]}}
+		return []frame{{id: schemaID{"GUID", uuid.UUID(data[1:]).String()}, rest: data[guidPrefixBytes:]}}
 	case len(data) >= gluePrefixBytes && data[0] == magicGlue:
 		if compression := data[1]; compression == glueUncompressed || compression == glueZlib {
-			id := schemaID{glueIDKind, uuidText(data[2:])}
+			id := schemaID{glueIDKind, uuid.UUID(data[2:]).String()}
 			return []frame{{id: id, rest: data[gluePrefixBytes:], compressed: compression == glueZlib}}
 		}
 	}
 	return nil
-}
-
-func uuidText(id []byte) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
 // framesOf is prefixFrames for a message, whose id may also be in a header.

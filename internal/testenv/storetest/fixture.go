@@ -2,12 +2,11 @@ package storetest
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
+	"uuid"
 
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -190,13 +189,7 @@ func (fx *fixture) row(id string) store.Row {
 }
 
 // newID is a random UUID in its canonical form.
-func newID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:])  // never fails
-	b[6] = b[6]&0x0f | 0x40 // version 4
-	b[8] = b[8]&0x3f | 0x80 // the variant of RFC 9562
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
-}
+func newID() string { return uuid.NewV4().String() }
 
 // newEntry returns an outbox entry for the destination "orders", without an ordering key.
 func newEntry(lane int) store.Entry {

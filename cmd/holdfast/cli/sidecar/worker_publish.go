@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"uuid"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
@@ -204,5 +205,5 @@ func (out workerPublication) derivedID(source string, position int) string {
 	b := sha256.Sum256(fmt.Appendf(nil, "%s %d %q", source, position, []string{out.Exchange, out.Queue, out.Key, out.Type, out.OrderingKey}))
 	b[6] = b[6]&0x0f | 0x80 // version 8 of RFC 9562
 	b[8] = b[8]&0x3f | 0x80 // the variant of RFC 9562
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16])
+	return uuid.UUID(b[:]).String()
 }

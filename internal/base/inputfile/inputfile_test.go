@@ -54,9 +54,9 @@ func TestTextThatIsNotUTF8IsRefusedWithItsLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	for saved, want := range map[string]error{
 		"a\r\nb\r\ngr\xf6\xdfe\r\n": NotUTF8Error{Line: 3}, // Windows-1252
-		"\ufeffa\nZo\xeb Smith":         NotUTF8Error{Line: 2},
-		"a\x00b\x00\n\x00":             NotUTF8Error{Line: 1}, // UTF-16 without a byte order mark
-		"größe \ufffd\n":                nil,
+		"\ufeffa\nZo\xeb Smith":     NotUTF8Error{Line: 2},
+		"a\x00b\x00\n\x00":          NotUTF8Error{Line: 1}, // UTF-16 without a byte order mark
+		"größe \ufffd\n":            nil,
 	} {
 		if err := os.WriteFile(path, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)

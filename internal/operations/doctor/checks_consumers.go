@@ -51,7 +51,7 @@ func findUnconsumed(f *Facts) (found []Finding) {
 				Evidence: evidenceWithOwner(f, q.VHost, q.Name, "it has no consumer", f.traffic().growthText(v, q)),
 				Notice:   "these messages are not processed, and nobody gets an error",
 				Remedy: []string{
-					"Start the service that consumes it. If it runs, its log says why it takes nothing: perhaps it waits for a service that is down, or RabbitMQ refuses its login. " +
+					"Start the service that consumes it. If it runs, its log says why it takes nothing: perhaps its brake has paused it, it waits for a service that is down, or RabbitMQ refuses its login. " +
 						"If RabbitMQ has closed its connection, as after missed heartbeats, the broker's log says why. " +
 						"Check the login: put the service's own URL into HOLDFAST_BROKER, and type:",
 					"holdfast doctor --queue " + textfmt.ShellWord(q.Name),

@@ -100,8 +100,8 @@ type SourceSurvey struct {
 	// Full lists the partitions that made no progress, because the records of blocked keys fill their ledger.
 	Full []string
 
-	// BehindKey is how many messages wait for a failed one of their key, which counts in Copies. Ready and Oldest leave
-	// them out.
+	// BehindKey is how many messages wait for a failed one of their key, which counts in Copies. Ready leaves them
+	// out, and so does Oldest while the queue has a consumer.
 	BehindKey int
 
 	// Blocked lists the partitions in which records wait behind a producer's open transaction. Ready does not count

@@ -208,7 +208,11 @@ var errNoTimeToWatch = errors.New("there was no time to watch the offsets")
 // examineHeads reads the head of each partition, notes the age of the oldest in s.Oldest, and collects the late ones.
 func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
 	for _, p := range logs {
-		head, err := s.broker.logs.headOf(ctx, s.backlog.unfinished(p))
+		unfinished := s.backlog.unfinished(p)
+		if s.Consumers == 0 { // nobody parks a blocked key's records before they expire, so their age counts too
+			unfinished.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
+		}
+		head, err := s.broker.logs.headOf(ctx, unfinished)
 		if err != nil {
 			return err
 		}
@@ -291,17 +295,16 @@ func (s *queueSurvey) reportWatch(w *groupWatch) {
 	s.Watched = w.took
 	s.Left = w.left
 	s.Joined = w.joined
-	if !s.known("stuck partitions", w.err) {
-		s.Unwatched = true
-		return
-	}
+	s.Unwatched = !s.known("stuck partitions", w.err)
 	var uncommitted []partitionHead
 	for _, head := range w.standing {
-		switch {
+		// A full ledger shows in the commit. The watch only rules out a passing one, and a head's age does that too.
+		switch isFull := s.backlog.blocked[head.partitionID].isFull; {
+		case isFull && (!s.Unwatched || head.age > surveyWatchTime):
+			s.Full = append(s.Full, s.describeFull(head.partitionID))
+		case s.Unwatched:
 		case !s.hasCommitIn(head.partitionID):
 			uncommitted = append(uncommitted, head)
-		case s.backlog.blocked[head.partitionID].isFull:
-			s.Full = append(s.Full, s.describeFull(head.partitionID))
 		case w.hasStalled(head):
 			s.Stuck = append(s.Stuck, s.describeHead(head)+s.describeOwner(head.partitionID))
 		default:

@@ -123,11 +123,23 @@ func TestBlockedKey_whose_records_were_deleted_is_reported(t *testing.T) {
 	})
 }
 
+func TestBlockedKey_that_no_consumer_can_park_is_reported_before_it_expires(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produce(&kgo.Record{Topic: s.topic, Key: []byte("anna"), Value: []byte("fail"), Timestamp: time.Now().Add(-100 * time.Hour)})
+		_, stop := s.consumeKeys(time.Hour)
+		s.awaitCounts(1, 0, 0)
+		stop()
+		s.run(testenv.ExitOK, "queue $Q", "HF130", "!HF132")
+		s.alter(s.topic, "retention.ms", fmt.Sprint((110 * time.Hour).Milliseconds()))
+		s.run(testenv.ExitOK, "queue $Q", "HF132")
+	})
+}
+
 func TestFullLedger_shows_in_health_and_queue(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		c := s.fillLedger()
 		s.eventually("health says so", func() bool { return c.Check().Reason == health.BlockedByKeys })
-		s.run(testenv.ExitOK, "queue $Q", "error HF135: blocked keys have filled the ledger of 1 partition", "partition 0 has 400 blocked keys",
+		s.run(testenv.ExitOK, "queue $Q", "error HF135: blocked keys have filled the ledger", "partition 0 has 400 blocked keys",
 			"holdfast resume $Q", "holdfast park $Q", "!fail-1")
 	})
 }
@@ -150,7 +162,7 @@ func (s *site) watchQueues(all ...*site) (address string, alarms func(*site) str
 		if json.NewDecoder(r.Body).Decode(&alarm) == nil && alarm.Kind != "found" {
 			mu.Lock()
 			defer mu.Unlock()
-			texts = append(texts, alarm.Text)
+			texts = append(texts, strings.Split(alarm.Text, "\n")...) // alarms that come together share a notification
 		}
 	}))
 	s.Cleanup(webhook.Close)
@@ -170,7 +182,7 @@ func (s *site) watchQueues(all ...*site) (address string, alarms func(*site) str
 func TestServe_alarms_for_what_blocked_keys_do_and_not_for_their_lag(t *testing.T) {
 	onEachKafka(t, func(quiet *site) {
 		held, full, hung, expiring := quiet.sibling("held"), quiet.sibling("full"), quiet.sibling("hung"), quiet.sibling("expiring")
-		for s, key := range map[*site]string{quiet: "fail", held: "hold", hung: "fail", expiring: "fail"} {
+		for s, key := range map[*site]string{quiet: "fail", held: "hold", hung: "fail", expiring: "hold"} {
 			s.produceKeys(2000, key, "good")
 			s.consumeKeys(time.Hour)
 			s.awaitCounts(1, 1999, 0)
@@ -180,14 +192,19 @@ func TestServe_alarms_for_what_blocked_keys_do_and_not_for_their_lag(t *testing.
 		quiet.awaitPage(address+"/queue?broker=default&queue="+expiring.queue, "1,999 more wait behind a blocked key")
 		quiet.awaitPage(address+"/metrics", `queue="`+quiet.queue+`",role="waiting"`)
 
-		hung.produceKeys(1, "hang")
-		_, err := quiet.admin.AlterTopicConfigs(quiet.Context(), []kadm.AlterConfig{{Name: "retention.bytes", Value: new("1")}}, expiring.topic)
-		quiet.must(err)
-		for s, text := range map[*site]string{
-			held: "with 1,999 messages behind a blocked key", full: "Blocked keys have filled the ledger", hung: "STUCK", expiring: "its key was blocked for so long",
-		} {
+		await := func(s *site, text string) {
 			testenv.Eventually(s, 2*patience, "an alarm says: "+text, func() bool { return strings.Contains(alarms(s), text) })
 			s.Log(alarms(s))
+		}
+		hung.produceKeys(1, "hang")
+		await(full, "blocked keys have filled the ledger")
+		await(expiring, "HELD")
+		expiring.alter(expiring.topic, "retention.bytes", "1")
+		await(held, "with 1,999 messages behind a blocked key")
+		await(hung, "STUCK")
+		await(expiring, "its key was blocked for so long") // although its queue has an open alarm
+		if strings.Count(alarms(full), "filled the ledger") > strings.Count(alarms(full), "STUCK") {
+			full.Error("the alarm repeats itself")
 		}
 		if text := alarms(quiet); text != "" || strings.Contains(alarms(held), "STUCK") || strings.Contains(alarms(hung), "ledger") {
 			quiet.Errorf("false alarms among:\n%s\n%s\n%s", text, alarms(held), alarms(hung))

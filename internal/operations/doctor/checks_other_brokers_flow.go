@@ -143,7 +143,7 @@ func findStalledPartitions(_ *Facts, s *broker.SourceSurvey) *Finding {
 // fullLedgerFinding describes the partitions that blocked keys have stopped. It lists any others that are stuck too.
 func fullLedgerFinding(s *broker.SourceSurvey) *Finding {
 	return &Finding{
-		Severity: Error, Summary: "blocked keys have filled the ledger of " + count(int64(len(s.Full)), "partition") + ", so other keys wait too",
+		Severity: Error, Summary: "blocked keys have filled the ledger, so other keys wait too",
 		Evidence: append(truncateList(slices.Concat(s.Full, s.Stuck)), backlogText(s)),
 		Notice:   "the work for all keys of a partition has stopped, although only some of them fail",
 		Remedy: []string{

@@ -3,6 +3,7 @@ package incident
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // This file raises the incidents that come from a broker as a whole: that serve (the monitoring server) cannot ask it,
@@ -100,9 +101,9 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, v
 }
 
 // addToQueueIncident adds a finding to the evidence of its queue's incident, if there is one. An incident about a
-// missing consumer gets none, because the finding would only say the same.
+// missing consumer gets none, because the finding would only say the same. Nor does one that has its very words.
 func (o observer) addToQueueIncident(source Source, f DoctorFinding) {
-	if e := o.list.Open[source.stateKey()]; e != nil && e.Kind != Stalled {
+	if e := o.list.Open[source.stateKey()]; e != nil && e.Kind != Stalled && !strings.Contains(e.Text, f.Summary) {
 		e.addEvidence(f.ID + ": " + f.Summary)
 	}
 }

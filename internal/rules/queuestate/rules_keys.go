@@ -41,7 +41,7 @@ func (r *stateRules) fullLedger() finding {
 	}
 	queue := textfmt.ShellOperands(r.status.Queue)
 	return finding{
-		since: full[0].FullSince, reason: "Blocked keys have filled the ledger of " + where + ", so other keys wait too",
+		since: full[0].FullSince, reason: "In " + where + ", blocked keys have filled the ledger, so other keys wait too",
 		advice: "Fix what makes those keys fail, and run holdfast resume " + queue + ". Or release them with holdfast park " + queue + ". A restart does not help",
 	}
 }

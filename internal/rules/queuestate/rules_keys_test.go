@@ -58,7 +58,7 @@ func TestAFullLedgerAlarmsEvenIfAHoldBeganWithIt(t *testing.T) {
 			s.want(t, "stuck")
 			s.restartServe(t, 0)
 			s.run(faultAt+600, func(s *site) { blockedKey(s, false) })
-			if !strings.Contains(s.status.Reason, "filled the ledger of partition orders/0") || !strings.Contains(s.status.Advice, "holdfast park") {
+			if !strings.Contains(s.status.Reason, "partition orders/0, blocked keys have filled the ledger") || !strings.Contains(s.status.Advice, "holdfast park") {
 				t.Errorf("%+v", s.status)
 			}
 

@@ -44,10 +44,14 @@ func TestHealth_says_when_a_slow_key_keeps_the_others_out(t *testing.T) {
 
 func TestHealth_says_when_the_retries_of_a_strict_order_fill_the_prefetch(t *testing.T) {
 	t.Parallel()
-	for backlog, want := range map[int]bool{10: false, 30: true} {
+	for _, c := range []struct {
+		isStrict bool // otherwise a message gives up its place, and so makes room
+		backlog  int
+		want     bool
+	}{{true, 10, false}, {true, 30, true}, {false, 30, false}} {
 		var isFixed atomic.Bool
 		cfg := holdfast.ConsumerConfig{
-			StrictOrder: true, OrderBy: firstLetter, Concurrency: 4, Prefetch: 20, Policy: holdfast.Policy{Ladder: []time.Duration{time.Minute}},
+			StrictOrder: c.isStrict, OrderBy: firstLetter, Concurrency: 4, Prefetch: 20, Policy: holdfast.Policy{Ladder: []time.Duration{time.Minute}},
 			Handler: func(context.Context, *holdfast.Message) error {
 				if isFixed.Load() {
 					return nil
@@ -55,10 +59,10 @@ func TestHealth_says_when_the_retries_of_a_strict_order_fill_the_prefetch(t *tes
 				return errDatabaseDown
 			},
 		}
-		withConsumerAfter(t, cfg, func(tr *fixture) { tr.publishSlowKey(0, backlog) }, func(tr *fixture) {
+		withConsumerAfter(t, cfg, func(tr *fixture) { tr.publishSlowKey(0, c.backlog) }, func(tr *fixture) {
 			tr.advance(30 * time.Second)
-			if got := tr.consumer.Check(); (got.Reason == health.BlockedByKeys) != want {
-				t.Errorf("with %d messages: %+v", backlog, got)
+			if got := tr.consumer.Check(); (got.Reason == health.BlockedByKeys) != c.want {
+				t.Errorf("%+v: %+v", c, got)
 			}
 			isFixed.Store(true)
 			tr.advance(time.Minute)

@@ -57,9 +57,10 @@ type delivery struct {
 	crashes    int             // earlier deliveries that ended without a settlement
 
 	// The session's lock guards these.
-	state  deliveryState
-	slowAt time.Time // when it begins to count as slow; zero until a record of its key waits behind it
-	index  int       // in the session's deliverySet
+	state   deliveryState
+	isNoted bool      // it has waited in the consumer: see session_kept.go
+	slowAt  time.Time // when it begins to count as slow; zero until a record of its key waits behind it
+	index   int       // in the session's deliverySet
 }
 
 // deliverySet is cheaper than a map. Removing a delivery moves the last one into its place, so only a backward loop

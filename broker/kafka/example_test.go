@@ -31,7 +31,7 @@ func Example() {
 			fmt.Println("billing order", o.ID)
 			return nil
 		}),
-		// Records with one key still run one after the other. A retry lets later ones go first, unless you set StrictOrder.
+		// Records with one key still run one after the other. If one fails, the later ones of its key wait for it.
 		Concurrency: 32,
 	})
 	if err != nil {

@@ -154,7 +154,7 @@ type noteReader struct {
 // awaitsNotes reports whether e may have failed under an earlier owner, whose notes are not read yet. Once they are, it
 // makes e wait as they say. The session's lock is held.
 func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
-	if !e.isInherited || e.key == "" {
+	if !e.isInherited || e.key == "" && !r.session.keepsFailures() {
 		return false
 	}
 	if !p.hasNotes {

@@ -128,7 +128,7 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 		return stop
 	case s.notes.awaitsNotes(p, e, now): // they may set e.due
 		return stop
-	case e.due.After(now) && !e.isEarly:
+	case e.due.After(now) && !e.isEarly && !e.waitsInConsumer():
 		s.commits.wakeBy(e.due)
 		return p.whenDue(e, now) // stop, or skip if a copy with a shorter delay may wait behind e
 	case s.holds.awaitsLookAhead(p, now): // first check whether an operator has removed this held copy

@@ -46,7 +46,7 @@ func (s *session) heldInPlace() (held []*entry) {
 	for _, p := range s.assigned.partitions {
 		for _, e := range p.blockers {
 			isWaiting := e.deliveries == 0 // otherwise it runs, and a call that hangs must not keep the others from their turn
-			if e.failure.mayRunEarly && e.due.After(now) && isWaiting {
+			if e.failure.mayRunEarly && e.due.After(now) && isWaiting && !e.waitsInConsumer() {
 				held = append(held, e)
 			}
 		}

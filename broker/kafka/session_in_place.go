@@ -27,12 +27,12 @@ type failure struct {
 // count, because one bad record would then stop all events of that kind.
 func (d *delivery) keepsPlace() bool {
 	key := d.entry.key
-	if d.partition.kind != appTopic || key == "" || d.session.sub.StrictOrder {
+	if d.partition.kind != appTopic || key == "" {
 		return false
 	}
 	_, hasOrderingKey := lastHeader(d.raw.Headers, broker.HeaderOrderingKey)
 	namesKind := key == d.message.Type || strings.HasPrefix(key, d.topic+".")
-	return hasOrderingKey || !namesKind
+	return hasOrderingKey || !namesKind || d.session.sub.StrictOrder
 }
 
 // waitsInPlace reports whether a settlement that would publish a copy keeps the record in place instead.
@@ -47,14 +47,24 @@ func (d *delivery) asCopy() *kgo.Record {
 
 // settleInPlace notes the failure, and then puts the record back until its wait is over. The next commit calls done.
 func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
-	s := d.session
-	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
-	f.mayRunEarly, f.failedAlone = f.isHeld && set.MayRunEarly, set.FailedAlone
+	s, f := d.session, d.newFailure(set)
 	due := d.nextDue(f, s.copyDelay(set))
 	s.copies.add(s.noteOf(d.raw, f, due), s.copyBatchSize(), func(err error) {
 		s.warnIfUnnoted(err)
 		d.wait(f, due, done)
 	})
+}
+
+func (d *delivery) newFailure(set broker.Settlement) *failure {
+	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
+	f.mayRunEarly, f.failedAlone = f.isHeld && set.MayRunEarly, set.FailedAlone
+	return f
+}
+
+// block is [partition.block] after a call has failed. The session's lock is held.
+func (d *delivery) block(f *failure, due time.Time) {
+	d.partition.block(d.entry, f, due)
+	d.entry.notedAt = time.Now()
 }
 
 func (d *delivery) wait(f *failure, due time.Time, done func(error)) {
@@ -67,8 +77,7 @@ func (d *delivery) wait(f *failure, due time.Time, done func(error)) {
 		})
 		d.state = stateSettled // not stateRecalled, as recall left it: a second Settle must get ErrSettled
 		d.entry.deliveries = 0 // as for a new copy: its failure headers have the crashes that still count
-		d.partition.block(d.entry, f, due)
-		d.entry.notedAt = time.Now()
+		d.block(f, due)
 		s.commits.afterCommit(commitWaiter{done: done})
 	} else {
 		s.settling--
@@ -87,12 +96,12 @@ func (p *partition) block(e *entry, f *failure, due time.Time) {
 	if e.isParkedByHand { // while it was running
 		e.due = time.Time{}
 	}
-	p.blockers[e.key] = e
+	p.blockers[e.blockerKey()] = e
 }
 
 // unblock frees e's key, if e has blocked it.
 func (p *partition) unblock(e *entry) {
-	if e.failure != nil && p.blockers[e.key] == e {
-		delete(p.blockers, e.key)
+	if e.failure != nil && p.blockers[e.blockerKey()] == e {
+		delete(p.blockers, e.blockerKey())
 	}
 }

@@ -153,8 +153,7 @@ func (p *partition) releaseExpiring(now time.Time) {
 		}
 	}
 	for _, e := range p.blockers {
-		waitsLong := e.failure.isHeld || e.due.Sub(now) > shortRetry
-		if e.offset < p.expiring && waitsLong {
+		if p.expiresWhileWaiting(e, now) && !e.waitsInConsumer() { // the consumer replaces that one by a copy
 			p.parkBelow[e.tailHash()] = p.expiring
 		}
 		if p.parkReason(e) != nil {
@@ -167,6 +166,11 @@ func (p *partition) releaseExpiring(now time.Time) {
 			delete(p.parkBelow, hash)
 		}
 	}
+}
+
+// expiresWhileWaiting reports whether retention may delete e, which has failed, before its next call.
+func (p *partition) expiresWhileWaiting(e *entry, now time.Time) bool {
+	return e.offset < p.expiring && (e.failure.isHeld || e.due.Sub(now) > shortRetry)
 }
 
 // parkReason returns why e must be parked without a call, or nil.

@@ -121,6 +121,7 @@ func (j *job) keep(since time.Time) {
 	j.reportReplayOutcome()                    // whoever replayed the message may wait for this outcome
 	c.counts.addReceived()                     // first, so that the message never stops counting as in flight
 	c.counts.addSettled(j.decision.Fate)
+	j.noteWait(j.driverFacts.Capture, m.due)
 	j.emitFate()
 	j.wait()
 }
@@ -157,7 +158,7 @@ func (m *keptMessage) nextAttempt() *job {
 	// driverFacts normally come from the driver. No driver delivers this attempt, so they are made up here, and facts,
 	// the input of the decisions, are derived from them as usual.
 	next := &job{
-		session: j.session, delivery: d, keepable: j.keepable, kept: m, place: j.place, flow: j.flow,
+		session: j.session, delivery: d, keepable: j.keepable, noted: j.noted, kept: m, place: j.place, flow: j.flow,
 		driverFacts: broker.Facts{Capture: c, Oversize: j.driverFacts.Oversize, IsEarly: m.isEarly, FailedAlone: m.planned.FailedAlone},
 	}
 	if !j.facts.BrokerCounts { // a broker that counts deliveries as attempts has no separate count of crashes
@@ -167,6 +168,7 @@ func (m *keptMessage) nextAttempt() *job {
 	next.facts.KeepsPlace = j.facts.KeepsPlace
 	next.facts.CanKeep = j.facts.CanKeep
 	next.facts.Deliveries = j.facts.Deliveries // the broker's count, which a wait in the consumer does not raise
+	next.applyNote()
 	return next
 }
 
@@ -240,7 +242,7 @@ type keptMessages struct {
 	all    []*keptMessage // in the order of their last calls
 	ready  []*keptMessage // those that may run
 	closed bool           // the session is ending
-	oldest time.Duration  // for how long the oldest had been here then
+	oldest time.Duration  // the longest that one had been here when its wait ended
 }
 
 // add reports false if the session is ending.
@@ -332,6 +334,7 @@ func (k *keptMessages) takeLapsed() []*keptMessage {
 // remove takes m out. The lock is held.
 func (k *keptMessages) remove(m *keptMessage) {
 	m.stopTimer()
+	k.oldest = max(k.oldest, time.Since(m.since)) // at the broker's timeout, it may be running or have lapsed
 	isIt := func(other *keptMessage) bool { return other == m }
 	k.all, k.ready = slices.DeleteFunc(k.all, isIt), slices.DeleteFunc(k.ready, isIt)
 	k.count.Add(-1)
@@ -343,10 +346,7 @@ func (k *keptMessages) close() []*keptMessage {
 	k.mu.Lock()
 	k.closed = true
 	k.mu.Unlock()
-	return k.takeAll(func(m *keptMessage) bool {
-		k.oldest = max(k.oldest, time.Since(m.since))
-		return true
-	})
+	return k.takeAll(func(*keptMessage) bool { return true })
 }
 
 // mayRunEarly reports whether m waits in a hold that may be cut short. The lock is held.

@@ -6,7 +6,7 @@ package engine
 //
 // The broker keeps a message open only for so long, and sends only so many. Before either limit the message gives up
 // its place: it gets the outcome that it would have had without an order, and that is reported. Kafka's driver has
-// neither limit for its own keys, and does the waiting itself.
+// neither limit for its own keys, and does the waiting itself. For those of OrderBy, see noted.go.
 
 import (
 	"context"
@@ -54,7 +54,10 @@ func (s *consumerSession) keepsPlaces() bool {
 // placeOf returns the place of a new delivery. The copy of a message that has failed has none: it was passed already.
 func (s *consumerSession) placeOf(j *job) (p place) {
 	f := &j.facts
-	if !s.keepsPlaces() || f.IsCopyOfFailure() {
+	if !s.keepsPlaces() {
+		return p
+	}
+	if _, hasWaitedInPlace := j.inheritedWait(); f.IsCopyOfFailure() && !hasWaitedInPlace {
 		return p
 	}
 	if j.keepable != nil && s.caps.Order == broker.OrderKey {
@@ -72,7 +75,10 @@ func (j *job) timeInPlace() time.Duration {
 	switch {
 	case j.keepable != nil:
 		return j.keepable.KeepableFor()
-	case j.facts.Partitioned: // a record has no lease
+	case j.noted != nil: // a record has no lease, but its topic has a retention
+		if w, _ := j.notedWait(); w.IsExpiring {
+			return 0
+		}
 		return math.MaxInt64
 	}
 	return j.session.consumer.timeouts.placeLimit() - time.Since(j.place.since)
@@ -222,6 +228,7 @@ func (s *consumerSession) reviewKept() {
 	for _, m := range s.kept.takeLapsed() {
 		m.nextAttempt().recordFate(broker.FateRelease) // a rebalance on Kafka waits for this
 	}
+	s.kept.wakeAsNoted()
 	overdue := s.kept.takeAll(func(m *keptMessage) bool { return m.mayGiveUpPlace() && m.failed.timeInPlace() <= 0 })
 	for _, m := range overdue {
 		s.consumer.wg.Go(func() { m.giveUpPlace(lostToTime) }) // a settlement may block

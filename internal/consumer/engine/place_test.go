@@ -518,3 +518,26 @@ func TestStrictOrder_counts_survive_deploys(t *testing.T) {
 		})
 	}
 }
+
+func TestStrictOrder_parks_a_message_whose_retry_crashes_each_process(t *testing.T) {
+	t.Parallel()
+	withOrderScene(t, orderedSource{cfg: strictByKey}, func(s *orderScene) {
+		s.fail = func(m *holdfast.Message) error {
+			if m.ID != "a-1" {
+				return nil
+			}
+			if m.Attempt >= 3 { // its counts are in the crash record by now
+				s.consumer.Pause()
+				s.broker.Cut()
+			}
+			return errBug
+		}
+		s.send(2, "a")
+		for range 8 {
+			s.start()
+			s.advance(time.Minute)
+		}
+		s.want("a", "2")
+		s.wantParked("a-1")
+	})
+}

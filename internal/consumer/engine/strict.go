@@ -222,7 +222,7 @@ func (s *strictDispatcher) start(ctx context.Context, m *strictMessage, probe bo
 		return nil
 	}
 	s.queue.begin(m)
-	j.facts.EarlyRun = m.early != notEarly // a held message may run before its time: see strict_queue.go
+	j.facts.EarlyRun = j.facts.EarlyRun || m.early != notEarly // a held message may run before its time: see strict_queue.go
 	if probe {
 		s.consumer.makeBrakeProbe(j)
 		s.nextProbe = time.Time{}
@@ -419,7 +419,7 @@ func (c *strictCrashRules) judgeByRecord(j *job, d *attemptDelivery) {
 	limit := c.session.policy.Crashes
 	crashesForProof := min(provenCrashes, max(limit-1, 1)) // a low limit leaves room for fewer recorded runs
 	guilty := j.facts.Crashes >= limit && unfinished >= crashesForProof
-	isRetry := d.owner.retry != nil // then j has the crashes of its last attempt, which were judged already
+	isRetry := d.owner.hasRunHere() // then j has the crashes of its last attempt, which were judged already
 	if !isRetry && !guilty {
 		j.facts.Crashes = min(unfinished, limit-1)
 	}
@@ -439,7 +439,7 @@ func (c *strictCrashRules) endRun(j *job, m *strictMessage) {
 // limit. Suspects run alone and oldest first, so the others have only waited behind it. If one of them kills the
 // process too, it is the first of the next session.
 func (c *strictCrashRules) judgeByCount(j *job, m *strictMessage) {
-	if j.facts.Crashes < c.session.policy.Crashes || m.retry != nil { // a retry was judged at its first attempt
+	if j.facts.Crashes < c.session.policy.Crashes || m.hasRunHere() { // a retry was judged at its first attempt
 		return
 	}
 	if c.blamed {

@@ -66,7 +66,7 @@ func (r storedRetry) restore(received job) *retryState {
 	c := newCapture(&received, time.Now())
 	c.Attempt, c.Lap, c.Failures, c.Recorded = r.Attempt, r.Lap, r.Failures, r.Recorded
 	c.FirstFailedAt, c.FailedAt, c.RefusedSince = r.FirstFailedAt, r.FailedAt, r.RefusedSince
-	return &retryState{capture: c, due: r.Due, held: r.Held, outage: r.Outage, failedAlone: r.FailedAlone}
+	return &retryState{capture: c, due: r.Due, held: r.Held, outage: r.Outage, failedAlone: r.FailedAlone, isInherited: true}
 }
 
 // takeUnsaved returns all counts if any has changed since the last call.

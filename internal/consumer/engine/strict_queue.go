@@ -90,6 +90,7 @@ func (q *strictQueue) add(j *job, key string) {
 // has failed here before and went back to the broker. The lock is held.
 func (q *strictQueue) scheduleOldest(m *strictMessage) {
 	m.retry = q.session.consumer.retries.take(m)
+	m.applyNotedWait()
 	q.inherit(m)
 	q.schedule(m)
 }
@@ -102,7 +103,7 @@ const lapsePollInterval = time.Second
 // dispatcher gives it up. The lock is held.
 func (q *strictQueue) schedule(m *strictMessage) {
 	q.held.track(m) // adds it to the held messages or removes it, by the outcome of its last attempt
-	if m.retry == nil || !m.retry.due.After(time.Now()) || m.received.delivery.Lapsed() {
+	if m.isDue() || m.received.delivery.Lapsed() {
 		q.makeReady(m, notEarly)
 		return
 	}
@@ -160,7 +161,7 @@ func (q *strictQueue) retryLater(m *strictMessage, retry *retryState) {
 	defer q.unlockAndSignal()
 	q.active--
 	q.hasUnsaved = q.hasUnsaved || m.retry != retry
-	m.retry = retry
+	m.retry, retry.isInherited = retry, false
 	q.failed[m] = struct{}{}
 	if q.closed {
 		q.session.consumer.retries.save(m)
@@ -269,7 +270,11 @@ type retryState struct {
 	outage  bool // a dependency seems to be down, which a plain Hold does not say
 
 	failedAlone bool // see [broker.Settlement]
+	isInherited bool // it is from an earlier consumer, which the message may have crashed since
 }
+
+// hasRunHere reports whether this consumer has judged m's crashes, at an earlier attempt.
+func (m *strictMessage) hasRunHere() bool { return m.retry != nil && !m.retry.isInherited }
 
 // attemptDelivery is a strictMessage as one attempt sees it. It has its own Message, because the handler of an earlier
 // attempt may have timed out and still be reading that attempt's.
@@ -302,8 +307,10 @@ func (m *strictMessage) newAttempt() (*job, *attemptDelivery) {
 		d.message.Lap = c.Lap
 		d.message.Redelivered = true
 		j.driverFacts.Capture = c
-		j.driverFacts.Crashes = c.Crashes
-		j.driverFacts.FailedAlone = m.retry.failedAlone
+		if m.hasRunHere() {
+			j.driverFacts.Crashes = c.Crashes
+		}
+		j.driverFacts.FailedAlone, j.driverFacts.IsEarly = m.retry.failedAlone, false
 		j.facts = j.session.factsOf(&d.message, &j.driverFacts)
 	}
 	// Waiting in the consumer needs no copy, so the broker's limits on copies do not apply: any delay or hold is
@@ -316,6 +323,9 @@ func (m *strictMessage) newAttempt() (*job, *attemptDelivery) {
 	j.facts.Unstamped = false
 	j.delivery = d
 	j.strict = d
+	if m.retry != nil {
+		j.applyNote()
+	}
 	// A nil wake could mean that the handler runs on the dispatcher's goroutine, and failLostHandler would then end the
 	// session if the handler hangs. Here it always has a goroutine of its own, and there is nobody to wake.
 	j.wake = func() {}
@@ -342,9 +352,15 @@ func (j *job) retryInPlace() bool {
 	if d == nil || !comesBack(fate) {
 		return false
 	}
+	// Kafka's driver can do the waiting, outside the prefetch and without counting crashes. But the consumer's condition
+	// must see the messages that are held for an outage, so that a pod which cannot work gives up its partitions.
+	isOutage := j.mayEndEarly(j.decision) && j.result.IsOutage()
+	if j.driverFacts.KeepsPlace && fate != broker.FateRelease && !isOutage {
+		return false
+	}
 	// A held message may run early, to test the dependency. If it is held again without a new lap, its old hold goes
 	// on, with the same due time. Only its trace hears of the attempt.
-	if j.isHeldAgain() {
+	if j.isHeldAgain() && d.owner.retry != nil {
 		j.endSpan(j.newEvent(EventHeld, time.Until(d.owner.retry.due), j.err))
 		d.owner.queue.retryLater(d.owner, d.owner.retry)
 		return true
@@ -353,7 +369,8 @@ func (j *job) retryInPlace() bool {
 	j.settleStart = time.Now()
 	retry := &retryState{capture: newCapture(j, j.settleStart), due: j.settleStart.Add(j.decision.Wait)}
 	retry.held, retry.failedAlone = j.mayEndEarly(j.decision), j.decision.FailedAlone
-	retry.outage = retry.held && j.result.IsOutage()
+	retry.outage = isOutage
+	j.noteWait(retry.capture, retry.due)
 	j.reportReplayOutcome() // if an operator has replayed the message, and waits to hear how it went
 	j.session.consumer.counts.addReceived()
 	j.session.consumer.counts.addSettled(fate)

@@ -1,6 +1,11 @@
 package optional
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
 
 // CrashRecorder is a session on a broker whose delivery count rises after a graceful stop as it does after a crash. It
 // keeps one small record on the broker for its queue, with which a consumer with a strict order tells the two apart.
@@ -32,4 +37,26 @@ type Limiter interface {
 type AckBatcher interface {
 	// FlushAcks ends that wait for the deliveries that are settled. It does not block.
 	FlushAcks()
+}
+
+// NotedDelivery is a delivery whose wait in the consumer can be noted on the broker. Operators then see and reach the
+// message, and the next consumer gets it with its counts, at once.
+type NotedDelivery interface {
+	// NoteWait records that the delivery stays open until due, instead of being settled by s.
+	NoteWait(s broker.Settlement, due time.Time)
+
+	// NotedWait returns the wait that this consumer or an earlier one has noted, if there is one.
+	NotedWait() (NotedWait, bool)
+
+	// AfterWait returns what a new delivery would have: the headers, to which a replay adds some, and
+	// [broker.Facts].MustPark.
+	AfterWait() (headers map[string]any, mustPark error)
+}
+
+// NotedWait is the wait of a [NotedDelivery].
+type NotedWait struct {
+	Due         time.Time // an operator can bring it forward
+	IsHeld      bool
+	MayRunEarly bool // see [broker.Settlement]
+	IsExpiring  bool // the broker may soon delete the message
 }

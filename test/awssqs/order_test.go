@@ -91,3 +91,14 @@ func TestServiceAttemptsGrowWithoutADeliveryCount(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestServiceAGroupWaitsForItsHeldMessage(t *testing.T) {
+	t.Parallel()
+	s := newTestEnv(t, kumoURL(t), fifoQueues)
+	queue := s.newQueue(t)
+	s.publishTo(t, queue, "a", "bad", "good")
+	conf := holdfast.ConsumerConfig{Queue: queue, Policy: holdfast.Policy{HoldExhausted: true, Hold: time.Second, Laps: 1}}
+	if got := handled(t, openPatient(t, s.url), conf, 5); got != "bad:1 bad:2 bad:3 bad:3 good:1 " {
+		t.Error(got)
+	}
+}

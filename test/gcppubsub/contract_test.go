@@ -348,3 +348,34 @@ func TestContract_strict_order_holds_through_a_failure(t *testing.T) {
 		t.Errorf("the order is %s", got)
 	}
 }
+
+func TestContract_an_ordering_key_keeps_its_order_through_a_retry_and_a_hold(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []sourceKind{{ordering: true}, {ordering: true, policy: true}} {
+		t.Run(kind.String(), func(t *testing.T) {
+			t.Parallel()
+			s, b := newOrders(t, kind)
+			succeeded := make(chan string, 100)
+			c := consumeOrders(t, b, holdfast.ConsumerConfig{
+				Concurrency: 4, Policy: holdfast.Policy{Ladder: []time.Duration{time.Second, time.Second}, Hold: time.Second},
+				Handler: func(_ context.Context, m *holdfast.Message) error {
+					switch isFirst := string(m.Body) == "a"; {
+					case isFirst && m.Attempt == 1:
+						return errHandler
+					case isFirst && m.Lap == 0:
+						return holdfast.Hold(errHandler)
+					}
+					succeeded <- string(m.Body)
+					return nil
+				},
+			})
+			for _, body := range []string{"a", "b"} {
+				s.send(t, "orders", "customer-1", &broker.Message{Body: []byte(body)})
+			}
+			testenv.Eventually(t, time.Minute, "both are done", func() bool { return c.Health().Books.Done >= 2 })
+			if got := <-succeeded + <-succeeded; got != "ab" {
+				t.Errorf("the order is %s", got)
+			}
+		})
+	}
+}

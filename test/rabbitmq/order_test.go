@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -173,4 +174,27 @@ func TestOrder_of_a_slow_key_stops_no_other(t *testing.T) {
 		release()
 		c.await(backlog + others)
 	})
+}
+
+// The waiting messages fill the session's first prefetch several times, so they come by several subscriptions.
+func TestOrder_holds_through_a_bad_deploy_and_its_rollback(t *testing.T) {
+	p, c := newFixture(t, testenv.Need(t, "rabbitmq4")), &sequenceChecker{t: t, last: map[string]int32{}}
+	p.declareWith("orders", quorum)
+	const keys, all = 20, 80
+	p.publishSequences(all, func(i int) int { return i / 2 % keys })
+	for range 2 {
+		var held atomic.Int32
+		broken := c.config()
+		broken.Handler = func(context.Context, *holdfast.Message) error { return holdfast.Hold(errors.New("a bug")) }
+		broken.Observer = holdfast.ObserverFunc(func(e holdfast.Event) {
+			if e.Kind == holdfast.EventHeld {
+				held.Add(1)
+			}
+		})
+		stop := p.startOrdered(p.url, broken)
+		testenv.Eventually(t, waitTimeout, "the first of each key is held", func() bool { return held.Load() >= keys })
+		stop()
+	}
+	defer p.startOrdered(p.url, c.config())()
+	c.await(all)
 }

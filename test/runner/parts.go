@@ -312,7 +312,7 @@ var parts = []part{
 	}},
 	{name: "kafka-contract", in: makeTestServers, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: lossTopics(kafkaSuite, "outlet"), skip: slowCases(kafkaSuite)},
-		{packages: "./test/kafka", run: kafkaLosses + "|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram|^TestRebalance_does_not"},
+		{packages: "./test/kafka", run: kafkaLosses + "|^TestOrder_|^TestStrictOrder_hands_over|^TestAskedOrder_holds|^TestRecords_|^TestProgram|^TestRebalance_does_not"},
 	}},
 	{name: "scenario-sample", in: makeTestServers, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +

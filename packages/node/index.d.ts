@@ -86,7 +86,7 @@ export interface QueueOptions<F extends Format = Format> {
   concurrency?: number;
   /** Messages with the same value here run one at a time, in order: "ordering_key", "body.FIELD" and so on. */
   orderBy?: string;
-  /** Later messages of a key wait while an earlier one is retried. */
+  /** Later messages of a key never pass an earlier one that has failed, even if all keys must wait. */
   strictOrder?: boolean;
   /** The delays between attempts, one for each retry. */
   backoff?: readonly string[] | undefined;

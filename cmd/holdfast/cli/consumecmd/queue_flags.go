@@ -100,7 +100,7 @@ func newQueueFlags(name string) *queueFlags {
 	flags.IntVar(&q.prefetch, "prefetch", 0, "how many unacknowledged messages the broker may send; by default it starts at 100, or twice as many as can be worked on at once, and adapts on RabbitMQ, JetStream and Kafka")
 	flags.IntVar(&q.concurrency, "concurrency", 1, "how many messages to work on at once; with --worker, how many workers to run")
 	flags.StringVar(&q.orderBy, "order-by", "", "work on messages with the same `KEY` one at a time, in order: ordering_key, body.FIELD, header.NAME, key or correlation_id")
-	flags.BoolVar(&q.strictOrder, "strict-order", false, "let later messages of a key wait while an earlier one is retried (docs/consume/order.md)")
+	flags.BoolVar(&q.strictOrder, "strict-order", false, "never let later messages of a key pass an earlier one that has failed, even if all keys must wait (docs/consume/order.md)")
 	flags.StringArrayVar(&q.sensitiveKeys, "sensitive-keys", nil, "discard messages whose original key matches this `GLOB` instead of parking them (repeatable; queue:NAME matches a whole queue); use it for messages that carry a token or password")
 	q.declare.Add(flags)
 	q.addPolicyFlags()

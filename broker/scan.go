@@ -194,6 +194,11 @@ type Stored struct {
 	// driver.
 	OtherNamespace string
 
+	// InPlace is empty unless the message is only listed in Queue, and really waits at its place in its work queue, ahead
+	// of the later messages of its key. Only its consumer can remove it. So a copy to its own queue just ends its wait,
+	// and a driver refuses to drop it, change it or send it elsewhere. InPlace tells people so, and how to have it parked.
+	InPlace string
+
 	// Ref is the broker's own name for this stored copy, if it has one. Redelivered is true if the broker may have
 	// handed this copy out before. Only a [Drainer], which moves messages into a database, sets them.
 	Ref         string

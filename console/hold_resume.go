@@ -1,13 +1,13 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
@@ -49,6 +49,9 @@ func resumeOn(rc *requestContext, b Broker, queue string) (actionResult, error) 
 	hold, hasOtherReader, err := holds.Inspect(rc.ctx, holdQueue.Queue)
 	depth := hold.Depth
 	cost := hold.Cost(rc.ctx, readcost.OwnQueue)
+	retryQueue, retryBounds, retrying, retryErr := moves.RetryingInPlace(rc.ctx, driver, queue, triage.Bounds{})
+	err = cmp.Or(err, retryErr)
+	total := depth.Messages + retrying
 	switch {
 	case err != nil:
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
@@ -57,18 +60,18 @@ func resumeOn(rc *requestContext, b Broker, queue string) (actionResult, error) 
 			cost.Warning(), textfmt.ShellOperands(queue))
 	case depth.Empty() && hasOtherReader:
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed: %s. Try again", moves.HoldWasChanging)
-	case depth.Empty():
+	case depth.Empty() && retrying == 0:
 		return actionResult{Location: linkAfterResume(rc, 0)}, nil
 	}
 	var warnings []string
 	if hasOtherReader {
 		warnings = append(warnings, "some messages may still be held: "+moves.HoldWasChanging)
 	}
-	checker, err := newResumeChecker(rc, b, queue, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	checker, err := newResumeChecker(rc, b, queue, total, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
 	if err != nil {
 		return actionResult{}, err
 	}
-	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: queue, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
+	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: queue, Count: int64(total), Detail: strings.Join(warnings, "; ")}
 	if err := rc.scopedStore.Record(rc.ctx, started, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
@@ -76,22 +79,27 @@ func resumeOn(rc *requestContext, b Broker, queue string) (actionResult, error) 
 	defer rc.poller.invalidate()
 	defer rc.heldReads.forget()
 	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, queue, triage.Bounds{Window: triage.WindowOf(depth)})
+	if err == nil && retrying > 0 {
+		var woken triage.Outcome
+		woken, err = checker.Resume(rc.ctx, driver, retryQueue, queue, retryBounds)
+		outcome.Add(triage.Outcome{Moved: woken.Moved, Failed: woken.Failed, Refused: woken.Refused})
+	}
 	if err != nil || isIncomplete(outcome) {
-		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), queue, err)
+		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, total), queue, err)
 	}
 	return actionResult{Location: linkAfterResume(rc, outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
 }
 
 // newResumeChecker returns the checker through which the messages must be moved, or an error if it refuses the move.
 // Pressing the button counts as a yes to its warnings, but does not override a refusal.
-func newResumeChecker(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Checker, error) {
+func newResumeChecker(rc *requestContext, b Broker, queue string, count int, warn func(queues.Risk)) (*moves.Checker, error) {
 	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	move := queues.Move{Kind: queues.Resume, Ours: true, Accepted: accepted} // Ours: a Holdfast consumer has held them
 	checker := moves.New(moves.Config{Move: move, Driver: b.Driver, Rules: b.Rules, Yes: true, Warn: warn})
-	if err := checker.Expect(rc.ctx, queue, held.Messages); err != nil {
+	if err := checker.Expect(rc.ctx, queue, count); err != nil {
 		return nil, resumeError("nothing was resumed", queue, err)
 	}
 	return checker, nil

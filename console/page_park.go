@@ -58,6 +58,14 @@ func (p parkPage) AcceptableRisk() queues.Code {
 	return ""
 }
 
+// offerParkInPlace decides whether the page leads to the failed records that block their keys.
+func (page *queuePage) offerParkInPlace(rc *requestContext) {
+	page.CanParkInPlace = page.Hold.Held > 0 && slices.ContainsFunc(rc.Brokers, func(b Broker) bool {
+		_, listsInPlace := b.Driver.(queues.InPlaceLister)
+		return b.Name == page.Broker && listsInPlace
+	})
+}
+
 func findSuspects(rc *requestContext) (parkPage, error) { return rc.runParker(parking.Parker.Preview) }
 
 func parkByHand(rc *requestContext) (parkPage, error) {
@@ -66,6 +74,7 @@ func parkByHand(rc *requestContext) (parkPage, error) {
 	if page.Parked > 0 { // what the console has cached about the queue is now wrong
 		rc.poller.invalidate()
 		rc.suspects.Delete(page.Source)
+		rc.heldReads.forget()
 		if rc.Mirror != nil {
 			_ = rc.Mirror.Refresh("") // copies the parked messages, unless that needs consent; /copy shows any problem
 		}

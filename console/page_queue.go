@@ -56,6 +56,8 @@ type queuePage struct {
 	MayOperate  bool              `json:"-"`
 	CanPark     bool              `json:"-"` // the page offers to look for a message that blocks the consumer
 	Suspects    parking.Report    `json:"-"` // what suggests such a message
+
+	CanParkInPlace bool `json:"-"` // some of its held messages may wait in place, and block their keys
 }
 
 // LeadsWithFailures is true if its failed messages are the worst thing about the queue.
@@ -186,6 +188,7 @@ func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.St
 		page.Returning = findRetrying(rc, page.Source, &status.Policy)
 	}
 	page.addSuspects(rc)
+	page.offerParkInPlace(rc)
 	slices.SortStableFunc(page.Partitions, func(a, b queuestate.Partition) int { return cmp.Compare(b.WaitSeconds, a.WaitSeconds) })
 	return nil
 }

@@ -1,6 +1,9 @@
 package triage
 
-import "github.com/holdfast-mq/holdfast/broker"
+import (
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+)
 
 // Bounds are the common settings of the operations that move or remove messages, such as [Replay] and [Discard].
 type Bounds struct {
@@ -56,8 +59,11 @@ func approximateCount(window int) int { return max(^window, 0) }
 // An error ends the operation.
 type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
 
-// apply returns a, unless v refuses it or fails. A nil Veto allows everything.
+// apply returns a, unless v refuses it or fails. A nil Veto allows everything that can be done to m.
 func (v Veto) apply(m *broker.Stored, a broker.Action) (broker.Action, string, error) {
+	if m.InPlace != "" && (a.Verb != broker.VerbCopy || a.Target.Queue != m.Message.Origin.Queue) {
+		return keepMessage, queues.RefusalInPlace(m), nil
+	}
 	if v == nil {
 		return a, "", nil
 	}

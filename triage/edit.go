@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/edit"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // Edit says what to change in a message. Its headers replace the message's headers,
@@ -55,7 +56,7 @@ func EditAndReplay(
 	if err != nil {
 		return m, err
 	}
-	if why != "" {
+	if why = cmp.Or(queues.RefusalInPlace(m), why); why != "" {
 		return m, fmt.Errorf("triage: it is refused: %s", why)
 	}
 	edited, err := applyEdit(m, &action, change)

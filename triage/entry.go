@@ -69,6 +69,9 @@ type Entry struct {
 	Deaths       []Death `json:"deaths,omitempty"`
 	CaptureError string  `json:"capture_error,omitempty"` // why its failure headers are invalid
 
+	// InPlace says that it was only listed in Queue, and has waited in OriginQueue: see [broker.Stored].InPlace.
+	InPlace bool `json:"in_place,omitempty"`
+
 	// Removal is set if the export has also removed the message from its queue. It identifies that run of the export,
 	// so that equal messages of two runs get different lines. It is "store" for a message that was rescued from the
 	// failure store, and Position is then its number there.
@@ -139,7 +142,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	from := originOf(m)
 	e := Entry{
 		Type: "message", Queue: m.Queue, Position: m.Position + 1,
-		MessageID: m.Message.ID, Lap: m.Message.Lap,
+		MessageID: m.Message.ID, Lap: m.Message.Lap, InPlace: m.InPlace != "",
 		OriginKnown: from.Queue != "", OriginHearsay: from.routeUntrusted(), QueueHearsay: from.queueUnconfirmed(),
 		OriginQueue: from.Queue, Exchange: from.Exchange, Key: from.Key,
 		FailedAt: jsonSafeTime(FailedAt(m)), DeadLettered: m.DeadLettered, Deaths: Deaths(m),

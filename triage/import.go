@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -79,6 +80,7 @@ func Import(ctx context.Context, driver Importer, r io.Reader, o ImportOptions) 
 	run := &importRun{
 		importWindow: newImportWindow(o), importer: driver, publish: send,
 		indexes: map[string]*queueIndex{}, usedMarks: map[string]bool{}, equalCounts: map[string]int{},
+		inPlace: map[string]map[messageKey]string{},
 	}
 	err := run.importLines(ctx, newExportLines(r).next)
 	run.flush()
@@ -93,6 +95,8 @@ type importRun struct {
 	indexes     map[string]*queueIndex // by queue
 	usedMarks   map[string]bool        // the marks of earlier imports that markOf has reused for a line
 	equalCounts map[string]int         // for markOf: how many dead letters had the same id, time and content
+
+	inPlace map[string]map[messageKey]string // by work queue: the messages that wait in place there, with their refusals
 }
 
 func (run *importRun) importLines(ctx context.Context, next func() ([]byte, error)) error {
@@ -143,7 +147,16 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	if result.err != nil {
 		return result
 	}
-	result.alreadyThere = result.index.takeMatch(mark, e, outgoing, queue)
+	refusal, err := run.stillInPlace(ctx, e, m)
+	switch {
+	case err != nil:
+		result.err = err
+		return result
+	case refusal != "" && queue != e.Queue && queue != e.OriginQueue:
+		result.err = fmt.Errorf("%w: %s", broker.ErrRefused, refusal)
+		return result
+	}
+	result.alreadyThere = refusal != "" || result.index.takeMatch(mark, e, outgoing, queue)
 	if !result.alreadyThere {
 		result.confirm, result.err = run.send(original, action, outgoing)
 	}
@@ -183,4 +196,31 @@ func (run *importRun) indexQueue(ctx context.Context, queue, source string) (*qu
 	}
 	run.indexes[queue] = index
 	return index, nil
+}
+
+// stillInPlace returns a refusal if the message of a line has waited in place, and still does, so that an import would
+// double it. It may have gone from held to retrying since the export, or back.
+func (run *importRun) stillInPlace(ctx context.Context, e Entry, m *broker.Message) (refusal string, err error) {
+	lister, can := resolve.Unwrap(run.importer).(queues.InPlaceLister)
+	if !e.InPlace || !can {
+		return "", nil
+	}
+	waiting, known := run.inPlace[e.OriginQueue]
+	if !known {
+		waiting = map[messageKey]string{}
+		hold, retry := lister.InPlaceQueues(e.OriginQueue)
+		for _, queue := range []string{hold, retry, hold} { // twice, for one that is held between the scans
+			_, err := List(ctx, run.importer, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
+				if m.InPlace != "" {
+					waiting[messageKeyOf(NewEntry(m, Detail{NoGroup: true}), m.Message)] = queues.RefusalInPlace(m)
+				}
+				return nil
+			})
+			if err != nil && !errors.Is(err, broker.ErrMissing) {
+				return "", fmt.Errorf("%s: %w", queue, err)
+			}
+		}
+		run.inPlace[e.OriginQueue] = waiting
+	}
+	return waiting[messageKeyOf(e, m)], nil
 }

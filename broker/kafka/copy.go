@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"crypto/rand"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,9 @@ func (d *delivery) storeCopy(set broker.Settlement, done func(error)) {
 	if set.Capture != nil {
 		// A driver must not keep the caller's Capture, and storeLargeCopy may change it.
 		set.Capture = new(*set.Capture)
+		if errors.Is(d.mustPark, errParkedByHand) && set.Fate == broker.FatePark {
+			set.Capture = d.failure.parkedByHand(set.Capture.Reason)
+		}
 	}
 	d.session.copies.add(d.buildCopy(set), d.session.copyBatchSize(), func(err error) {
 		if isTooLarge(err) {
@@ -49,7 +53,7 @@ func (d *delivery) buildCopy(set broker.Settlement) *kgo.Record {
 	case broker.FateDelay:
 		partition = 1 + slices.Index(s.sub.Rungs, set.Delay) // after replayPartition
 	}
-	r := readRecord(d.raw, d.partition.kind).withCapture(set.Capture)
+	r := readRecord(d.raw, d.partition.kind).withStamp(d.failure).withCapture(set.Capture)
 	// A queue of several topics must know to which of them a copy belongs. Add that as r.home, unless r.home or
 	// r.position (where it was first read) names the topic already.
 	if d.topic != parsePartition(cmp.Or(r.home, r.position)).topic && s.topology.isMultiTopic() {

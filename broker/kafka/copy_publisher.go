@@ -185,6 +185,9 @@ func targetTopic(m *broker.Message, r record, target broker.Target) string {
 }
 
 func (c *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {
+	if err := refuseInPlace(m); err != nil {
+		return sift.PreparedCopy{}, err
+	}
 	out, err := c.build(ctx, restoreRecord(m), m, a)
 	if err != nil {
 		return sift.PreparedCopy{}, err
@@ -201,7 +204,7 @@ func (*copyBuilder) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.
 // too large with that header, it is sent again without.
 func (c *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string) (sift.PreparedCopy, error) {
 	to, err := c.resolve(ctx, broker.Target{Queue: m.Queue})
-	if err != nil {
+	if err = cmp.Or(refuseInPlace(m), err); err != nil {
 		return sift.PreparedCopy{}, err
 	}
 	r := restoreRecord(m)

@@ -9,6 +9,7 @@ package kafka
 // the record's counts, and never changes the order.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -22,7 +23,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// A note has the failure headers, these, HeaderPosition, and headerDelay for the rest of the wait.
+// A note has the failure headers, these, HeaderPosition, and headerDelay for the rest of the wait. Any others are its
+// stamp: what the last replay would have added to a copy, such as its id, and where to report the outcome.
 const (
 	headerNote = envelopePrefix + "note" // a noteKind
 
@@ -107,13 +109,57 @@ func (n note) failure(queue string, now time.Time) (f *failure, due time.Time) {
 	_, due = dueTime(n.raw, now)
 	_, mayRunEarly := lastHeader(n.raw.Headers, headerEarly)
 	_, failedAlone := lastHeader(n.raw.Headers, headerAlone)
-	return &failure{capture: c, mayRunEarly: mayRunEarly, failedAlone: failedAlone, isHeld: n.kind == noteHold}, due
+	return &failure{capture: c, mayRunEarly: mayRunEarly, failedAlone: failedAlone, isHeld: n.kind == noteHold, stamp: n.stamp()}, due
 }
 
-// wakes reports whether an operator's note asks to end the wait after f, and not an earlier one.
+func (n note) isRequest() bool { return n.kind == noteWake || n.kind == notePark }
+
+func (n note) stamp() []kgo.RecordHeader {
+	return record{headers: n.raw.Headers}.without(isEnvelopeHeader).without(broker.CaptureField).headers
+}
+
+// withStamp returns r with the stamp of f, which may be nil.
+func (r record) withStamp(f *failure) record {
+	if f != nil {
+		for _, h := range f.stamp {
+			r = r.with(h.Key, h.Value)
+		}
+	}
+	return r
+}
+
+// isNewStamp reports whether stamp is that of a replay which f does not know.
+func (f *failure) isNewStamp(stamp []kgo.RecordHeader) bool {
+	return len(stamp) > 0 && !slices.EqualFunc(stamp, f.stamp, func(a, b kgo.RecordHeader) bool {
+		return a.Key == b.Key && bytes.Equal(a.Value, b.Value)
+	})
+}
+
+// wakes reports whether an operator's note asks to end the wait after f, and not an earlier one. A replay waits for an
+// outcome, so it counts even if the record has failed once more since the replay has seen it.
 func (n note) wakes(f *failure) bool {
-	failures, _ := lastHeader(n.raw.Headers, headerAnswers)
-	return n.kind == noteWake && string(failures) == strconv.Itoa(f.capture.Failures)
+	answers, _ := lastHeader(n.raw.Headers, headerAnswers)
+	isLateReplay := string(answers) == strconv.Itoa(f.capture.Failures-1) && f.isNewStamp(n.stamp())
+	return n.kind == noteWake && (string(answers) == strconv.Itoa(f.capture.Failures) || isLateReplay)
+}
+
+// woken returns f without the rest of its wait, and with stamp unless that is empty.
+func (f *failure) woken(stamp []kgo.RecordHeader) *failure {
+	next := *f
+	next.capture = new(*f.capture)
+	next.capture.Wait, next.capture.NotBefore = 0, time.Time{}
+	if len(stamp) > 0 {
+		next.stamp = stamp
+	}
+	return &next
+}
+
+// parkedByHand returns the failure headers for a record that a person has had parked. No call has failed since f, so
+// the copy keeps its error, and with that its group.
+func (f *failure) parkedByHand(reason broker.Reason) *broker.Capture {
+	c := f.woken(nil).capture
+	c.Reason, c.RefusedSince, c.Exhausted = reason, time.Time{}, false
+	return c
 }
 
 // noteOf returns the owner's note about a record that waits until due.
@@ -123,7 +169,7 @@ func (s *session) noteOf(raw *kgo.Record, f *failure, due time.Time) *kgo.Record
 		kind = noteHold
 	}
 	out := newNote(s.topology.own[holdTopic].name, kind, positionOf(raw))
-	out.Headers = record{headers: out.Headers}.withCapture(f.capture).headers
+	out.Headers = record{headers: out.Headers}.withStamp(f).withCapture(f.capture).headers
 	if f.failedAlone {
 		out.Headers = appendHeader(out.Headers, headerAlone, "true")
 	}
@@ -165,12 +211,13 @@ func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
 	notes := slices.DeleteFunc(e.notes, func(n note) bool { return n.position != positionOf(e.raw) }) // of a deleted topic
 	e.isInherited, e.notes = false, nil
 	for _, n := range notes {
-		if n.kind != noteRetry && n.kind != noteHold {
-			p.obey(e, n, now)
-		} else if f, due := n.failure(r.session.sub.Queue, now); f != nil {
+		if f, due := n.failure(r.session.sub.Queue, now); f != nil && !n.isRequest() {
 			p.block(e, f, due)
 			e.notedAt = n.raw.Timestamp
 		}
+	}
+	for _, n := range notes { // afterwards, since a request may have come during the last call
+		p.obey(e, n, now)
 	}
 	return false
 }
@@ -182,9 +229,7 @@ func (p *partition) obey(e *entry, n note, now time.Time) {
 	case n.kind == notePark:
 		e.isParkedByHand, e.due = true, now
 	case n.wakes(e.failure):
-		c := *e.failure.capture
-		c.Wait = 0 // the rest of a wait that takes several delays
-		p.block(e, &failure{capture: &c, isHeld: e.failure.isHeld}, now)
+		p.block(e, e.failure.woken(n.stamp()), now)
 	}
 }
 
@@ -261,6 +306,7 @@ func (r *noteReader) read(since time.Time) error {
 	}
 	return s.broker.logs.readToEnd(ctx, r.log, &r.next, func(raw *kgo.Record) {
 		if n, isNote := readNote(raw); isNote {
+			n.raw = cloneRecord(raw) // its stamp may be kept for long
 			s.applyNote(n)
 		}
 	})
@@ -280,7 +326,7 @@ func (s *session) applyNote(n note) {
 	switch e := p.open[i]; {
 	case e.isInherited: // keep the last of each key, until the record is read
 		e.notes = append(slices.DeleteFunc(e.notes, func(other note) bool { return string(other.raw.Key) == string(n.raw.Key) }), n)
-	case (n.kind == noteWake || n.kind == notePark) && n.position == positionOf(e.raw):
+	case n.isRequest() && e.raw != nil && n.position == positionOf(e.raw):
 		p.obey(e, n, time.Now())
 		s.commits.dueNow()
 	}

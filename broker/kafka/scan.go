@@ -17,6 +17,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
@@ -175,16 +177,15 @@ type scannedRecord struct {
 func (r scannedRecord) Begin(ctx context.Context, a broker.Action) (confirm func() error, err error) {
 	switch a.Verb {
 	case broker.VerbDrop:
-		if r.record.inPlace != nil {
-			return nil, errWaitsInPlace
-		}
-		return nil, nil
+		return nil, refuseInPlace(r.stored)
 	case broker.VerbReply:
 		return nil, errNoReplies
 	}
-	out, err := r.copies.build(ctx, readRecord(r.record.Record, r.record.log.kind), r.stored, a)
-	if w := r.record.inPlace; w != nil && err == nil {
-		out, err = w.request(r.broker.names, r.record, out, a)
+	var out *kgo.Record
+	if w := r.record.inPlace; w != nil {
+		out, err = w.request(ctx, r.broker, r.stored, a)
+	} else {
+		out, err = r.copies.build(ctx, readRecord(r.record.Record, r.record.log.kind), r.stored, a)
 	}
 	if err != nil {
 		return nil, err

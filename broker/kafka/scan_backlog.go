@@ -302,7 +302,11 @@ func (r waitingRecord) stored(queue string) *broker.Stored {
 		}
 	}
 	// Native keeps what a broker.Message cannot hold, so that the record can be rebuilt.
-	return &broker.Stored{Message: &m, Queue: queue, Capture: c, CaptureErr: err, Native: nativeFields(readRecord(r.Record, r.log.kind))}
+	stored := &broker.Stored{Message: &m, Queue: queue, Capture: c, CaptureErr: err, Native: nativeFields(readRecord(r.Record, r.log.kind))}
+	if r.inPlace != nil {
+		stored.InPlace = r.inPlace.refusal
+	}
+	return stored
 }
 
 // A producer's open transaction hides its own records, and all later ones of the partition, from whoever reads only

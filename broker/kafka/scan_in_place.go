@@ -2,10 +2,9 @@ package kafka
 
 // An operator sees a record that waits in place as if it were a copy in the hold or the retry topic: its note has the
 // failure headers, and the source has the rest. Only its owner can settle it. So a replay to its own queue just asks the
-// owner to run it now, and a move to the parked topic asks the owner to park it.
+// owner to run it now, and a move to the parked topic asks the owner to park it. Nothing ever publishes a copy of it.
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -19,13 +18,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // waitingInPlace is a note that counts: it is its record's last, and the group's ledger has that record open.
 type waitingInPlace struct {
 	note
 	*failure
-	due time.Time
+	due     time.Time
+	queue   source
+	refusal string // see [broker.Stored].InPlace
+}
+
+var _ queues.InPlaceLister = (*Broker)(nil)
+
+// InPlaceQueues implements [queues.InPlaceLister].
+func (b *Broker) InPlaceQueues(queue string) (hold, retry string) {
+	return b.names.topicOfQueue(queue, holdTopic), b.names.topicOfQueue(queue, retryTopic)
 }
 
 // findInPlace returns the records that wait in place for the queue with this hold topic, in the order of their source.
@@ -57,7 +67,7 @@ func (b *Broker) findInPlace(ctx context.Context, topic string) (found []waiting
 		switch o, isOpen := l.find(n.offset); {
 		case isOpen && o.delivered:
 			if f, due := n.failure(string(queue), time.Now()); f != nil {
-				found = append(found, waitingInPlace{n, f, due})
+				found = append(found, waitingInPlace{n, f, due, src, b.names.describeInPlace(src, n.recordPosition)})
 			}
 		case n.offset < l.next:
 			settled = append(settled, n)
@@ -140,29 +150,46 @@ func (b *Broker) readInPlace(ctx context.Context, q *backlog) iter.Seq2[waitingR
 
 func (w *waitingInPlace) asCopy(source *kgo.Record, log *partitionLog) waitingRecord {
 	delay, _ := dueTime(w.raw, time.Now())
-	raw := readRecord(source, appTopic).withCapture(w.capture).wrapped(log.topic, log.partition, delay)
+	raw := readRecord(source, appTopic).withStamp(w.failure).withCapture(w.capture).wrapped(log.topic, log.partition, delay)
 	raw.Key, raw.Offset, raw.Timestamp = w.raw.Key, w.raw.Offset, w.raw.Timestamp
 	return waitingRecord{Record: raw, log: log, gapFrom: raw.Offset, inPlace: w}
 }
 
-// errWaitsInPlace refuses what only the owner of a record can do.
-var errWaitsInPlace = unsupported("to remove or change a record that waits ahead of its key: have it parked first")
+// describeInPlace says why a record cannot be removed, and gives the command that has it parked.
+func (n names) describeInPlace(queue source, at recordPosition) string {
+	command := "holdfast park "
+	if n.ns != DefaultNamespace {
+		command += "--namespace " + textfmt.ShellWord(n.ns) + " "
+	}
+	return "it waits in its topic, ahead of the later records of its key, and only its consumer can take it out. Have it parked first: " +
+		command + textfmt.ShellOperands(queue.String(), at.suspectID())
+}
 
-// request returns the note that asks the owner for what the copy out would achieve.
-func (w *waitingInPlace) request(names names, original waitingRecord, out *kgo.Record, a broker.Action) (*kgo.Record, error) {
-	queue, _ := parseSource(w.capture.Origin.Queue) // findInPlace has checked it
-	switch {
-	case !bytes.Equal(out.Value, original.Value) || !bytes.Equal(originalKey(out, retryTopic), originalKey(original.Record, retryTopic)):
-		return nil, errWaitsInPlace
-	case out.Topic == names.topic(queue, parkedTopic):
-		return newNote(w.raw.Topic, notePark, w.position), nil
-	case out.Topic != names.topic(queue, retryTopic):
-		return nil, errWaitsInPlace
+// refuseInPlace returns an error for a message that waits in place, and otherwise nil.
+func refuseInPlace(m *broker.Stored) error {
+	if m.InPlace == "" {
+		return nil
+	}
+	return fmt.Errorf("kafka: %w: %s", broker.ErrRefused, m.InPlace)
+}
+
+// request returns the note that asks the owner for what the copy a would achieve. m is the record as a scan shows it.
+func (w *waitingInPlace) request(ctx context.Context, b *Broker, m *broker.Stored, a broker.Action) (*kgo.Record, error) {
+	target := b.QueueName(ctx, a.Target.Queue)
+	switch changesKey := a.Target.Key != "" && a.Target.Key != m.Message.Origin.Key; {
+	case changesKey:
+		return nil, refuseInPlace(m)
+	case target == b.names.topic(w.queue, parkedTopic):
+		return w.parkRequest(), nil
+	case target != w.queue.String():
+		return nil, refuseInPlace(m)
 	}
 	wake := newNote(w.raw.Topic, noteWake, w.position)
 	wake.Headers = appendHeader(wake.Headers, headerAnswers, w.capture.Failures)
-	for _, name := range slices.Sorted(maps.Keys(a.Stamp)) { // such as the id of the replay
+	for _, name := range slices.Sorted(maps.Keys(a.Stamp)) {
 		wake.Headers = appendHeader(wake.Headers, name, a.Stamp[name])
 	}
 	return wake, nil
 }
+
+func (w *waitingInPlace) parkRequest() *kgo.Record { return newNote(w.raw.Topic, notePark, w.position) }

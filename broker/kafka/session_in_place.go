@@ -18,6 +18,7 @@ import (
 type failure struct {
 	capture *broker.Capture
 	isHeld  bool
+	stamp   []kgo.RecordHeader // of the last replay that has woken it
 
 	mayRunEarly bool // see session_early.go
 	failedAlone bool // see [broker.Settlement]
@@ -42,7 +43,7 @@ func (d *delivery) waitsInPlace(set broker.Settlement) bool {
 
 // asCopy returns the record as a copy of it would be, so that a handler sees no difference.
 func (d *delivery) asCopy() *kgo.Record {
-	return readRecord(d.raw, appTopic).withCapture(d.failure.capture).wrapped(d.topic, replayPartition, 0)
+	return readRecord(d.raw, appTopic).withStamp(d.failure).withCapture(d.failure.capture).wrapped(d.topic, replayPartition, 0)
 }
 
 // settleInPlace notes the failure, and then puts the record back until its wait is over. The next commit calls done.
@@ -58,11 +59,17 @@ func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 func (d *delivery) newFailure(set broker.Settlement) *failure {
 	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
 	f.mayRunEarly, f.failedAlone = f.isHeld && set.MayRunEarly, set.FailedAlone
+	if d.failure != nil {
+		f.stamp = d.failure.stamp
+	}
 	return f
 }
 
 // block is [partition.block] after a call has failed. The session's lock is held.
 func (d *delivery) block(f *failure, due time.Time) {
+	if latest := d.entry.failure; latest != nil && f.isNewStamp(latest.stamp) { // a replay has come during the call
+		f, due = f.woken(latest.stamp), time.Now()
+	}
 	d.partition.block(d.entry, f, due)
 	d.entry.notedAt = time.Now()
 }

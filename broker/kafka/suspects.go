@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -25,8 +26,20 @@ import (
 
 // FindSuspects names the records at which another client's group stands, for holdfast park. It chooses none unless
 // search has a person's selection: a commit can lag behind its consumer, so only the service's log says which record
-// fails.
+// fails. For a group of Holdfast's consumers, it names the records that wait in place.
 func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
+	found, err := b.findSuspectsInPlace(ctx, search)
+	if found != nil || err != nil && !errors.Is(err, broker.ErrPermission) {
+		return found, err
+	}
+	found, otherErr := b.findSuspectsOfOtherClient(ctx, search)
+	if errors.Is(otherErr, broker.ErrUnsupported) { // the group may be Holdfast's, so the denial matters
+		return nil, cmp.Or(err, otherErr)
+	}
+	return found, otherErr
+}
+
+func (b *Broker) findSuspectsOfOtherClient(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
 	s := &suspectSearch{broker: b, Search: search, records: map[string]waitingRecord{}}
 	if err := s.describeGroup(ctx); err != nil {
 		return nil, err
@@ -96,7 +109,7 @@ func (s *suspectSearch) describeGroup(ctx context.Context) error {
 		return err
 	}
 	if s.isConsumedByHoldfast() {
-		return unsupported("parking by hand for %v: Holdfast consumes it, and parks by itself", src)
+		return unsupported("parking by hand for %v: Holdfast consumes it, and parks by itself. No failed record waits ahead of its key", src)
 	}
 	return s.listUncommitted(ctx, src)
 }
@@ -153,8 +166,12 @@ func (s *suspectSearch) isKnownToWait(r waitingRecord) bool {
 }
 
 // suspectID is the form in which Spring logs a record.
+func (at recordPosition) suspectID() string {
+	return fmt.Sprintf("%s-%d@%d", at.topic, at.index, at.offset)
+}
+
 func suspectID(r waitingRecord) string {
-	return fmt.Sprintf("%s-%d@%d", r.Topic, r.Partition, r.Offset)
+	return recordPosition{partitionID{r.Topic, r.Partition}, r.Offset}.suspectID()
 }
 
 // suspect returns partial with the id and the content of r, and remembers r for parking.

@@ -26,6 +26,9 @@ func (c *Checker) withEdit(check triage.Veto, replace bool) triage.Veto {
 		return check
 	}
 	return func(m *broker.Stored, a broker.Action) (string, error) {
+		if why := queues.RefusalInPlace(m); why != "" {
+			return why, nil
+		}
 		edited, why := c.Change(m, a)
 		if why != "" {
 			return queues.UnfitChange.Refusef("%s", why), nil

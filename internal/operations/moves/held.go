@@ -2,10 +2,13 @@ package moves
 
 import (
 	"context"
+	"errors"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -57,4 +60,31 @@ func addRescan(before, last triage.Outcome) triage.Outcome {
 	last.Refused += before.Refused
 	last.Unmatched = max(last.Unmatched-before.Failed-before.Refused, 0)
 	return last
+}
+
+// RetryingInPlace finds the selected messages of a work queue that wait in place for a retry. They block their keys as
+// held ones do, so a resume wakes them too. It returns the place and the bounds for [Checker.Resume], and their number,
+// which is at most b.Limit.
+func RetryingInPlace(ctx context.Context, s broker.Sifter, queue string, b triage.Bounds) (_ triage.Place, _ triage.Bounds, n int, err error) {
+	lister, can := resolve.Unwrap(s).(queues.InPlaceLister)
+	if !can {
+		return triage.Place{}, b, 0, nil
+	}
+	_, retry := lister.InPlaceQueues(queue)
+	place := triage.Place{Queue: retry}
+	b.Counted = triage.Counted{}
+	found := b.Select.Found
+	b.Select.Found = nil // a copy in that queue is not resumed, so it does not count as found
+	_, err = triage.List(ctx, s, place, triage.ListOptions{Select: b.Select}, func(m *broker.Stored) error {
+		if m.InPlace != "" && (b.Limit == 0 || n < b.Limit) {
+			b.Counted.Add(m)
+			n++
+		}
+		return nil
+	})
+	b.Select.Found = found
+	if errors.Is(err, broker.ErrMissing) {
+		err = nil
+	}
+	return place, b, n, err
 }

@@ -1,7 +1,7 @@
 // Package parking unblocks a consumer that does not use Holdfast, and that fails on the same message again and again.
 // It finds the messages that may be the cause (the "suspects"). At a person's request, it parks them: it moves them to
 // a queue of failed messages. The drivers do the search and the move. The command and the console both use this
-// package.
+// package. It also frees a key that a failed record blocks in a Holdfast consumer on Kafka.
 //
 // Start with [Parker.Preview] and [Parker.Park].
 package parking
@@ -148,6 +148,7 @@ func (p Parker) park(ctx context.Context, req Request) (Report, error) {
 	}
 	report.ParkedAt = time.Now().UTC()
 	report.Parked, err = found.Park(ctx, req.failureHeadersOf)
+	report.Pending = found.Pending
 	return report, errors.Join(err, p.audit(ctx, "parked by hand", report, report.Parked))
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -27,6 +28,11 @@ type Report struct {
 
 	// Missing are the ids of the request that no waiting message has.
 	Missing []string `json:"missing,omitempty"`
+
+	// InPlace says that the suspects have failed in a Holdfast consumer, and block only their keys. That consumer parks
+	// them, with their own errors. Pending is how many it has been asked to park, and has not parked yet.
+	InPlace bool `json:"in_place,omitempty"`
+	Pending int  `json:"pending,omitempty"`
 
 	// MustStop says that the consumers run, and must stop first.
 	MustStop bool `json:"must_stop,omitempty"`
@@ -60,6 +66,8 @@ type Suspect struct {
 	Chosen bool   `json:"chosen"` // it is to be parked
 	Why    string `json:"why,omitempty"`
 
+	Error string `json:"error,omitempty"` // the first line of its last error, if it waits in place
+
 	Name string `json:"name,omitempty"` // its task or type
 	Key  string `json:"key,omitempty"`
 	Body string `json:"body,omitempty"` // the beginning, decoded
@@ -89,6 +97,7 @@ func (r *Report) refuse(why string) {
 
 func (p Parker) report(queue string, found *queues.Suspects) Report {
 	r := Report{Queue: queue, Evidence: found.Evidence, Doubts: found.Doubts, Warnings: found.Warnings, MustStop: found.Stopped != nil, Count: len(found.Chosen())}
+	r.InPlace = found.InPlace
 	if !r.MustStop || r.Count > 0 { // otherwise the search could read nothing yet, and all ids would seem missing
 		r.Missing = found.Missing
 	}
@@ -119,6 +128,9 @@ func (p Parker) describe(m queues.Suspect) Suspect {
 	e := triage.NewEntry(p.Show(m.Stored), triage.Detail{Body: true, Bytes: shownBytes, Text: true, NoGroup: true})
 	s.Name = cmp.Or(e.Task, e.MessageType)
 	s.Key = e.Key
+	if m.InPlace != "" {
+		s.Error = fingerprint.Line(e.Error)
+	}
 	s.Body = cmp.Or(e.Decoded, e.BodyText, hex.EncodeToString(e.Body))
 	return s
 }

@@ -24,6 +24,7 @@ const (
 	UnclearPayload Code = "unclear-payload"
 	Unreplayable   Code = "unreplayable"
 	AmbiguousID    Code = "ambiguous-id"
+	InPlace        Code = "in-place"
 	UnfitChange    Code = "unfit-change"
 )
 

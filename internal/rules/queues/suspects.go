@@ -71,6 +71,11 @@ type Suspects struct {
 	// Warnings tell people about the side effects of the search, such as a counted delivery.
 	Warnings []string
 
+	// InPlace says that the messages have failed in a Holdfast consumer, and block only their keys: see
+	// [broker.Stored].InPlace. Park then asks that consumer to park them, and sets Pending to how many it has yet to.
+	InPlace bool
+	Pending int
+
 	// Stopped is nil unless the consumers must stop before anything can be parked. It reports whether they have
 	// stopped.
 	Stopped func(context.Context) (bool, error)

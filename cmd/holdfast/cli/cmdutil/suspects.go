@@ -34,7 +34,12 @@ func (r *Runtime) PrintSuspects(report parking.Report) {
 	for _, text := range report.Evidence {
 		fmt.Fprintln(r.Stdout, r.Heading(render.Printable(report.Queue+": "+text)))
 	}
-	r.printSuspectList(report.Suspects, func(s parking.Suspect) string { return s.Label() + " suspect" })
+	r.printSuspectList(report.Suspects, func(s parking.Suspect) string {
+		if report.InPlace {
+			return "failed record"
+		}
+		return s.Label() + " suspect"
+	})
 	// Heads are the next records of a Kafka group that does not seem to fail on them.
 	r.printSuspectList(report.Heads, func(parking.Suspect) string { return "first uncommitted record" })
 	if len(report.Suspects)+len(report.Heads) > 0 {
@@ -55,6 +60,7 @@ func (r *Runtime) printSuspectList(messages []parking.Suspect, label func(parkin
 		details := render.Details{W: r.Stdout}
 		details.Field("type", s.Name)
 		details.Field("key", s.Key)
+		details.Field("error", s.Error)
 		details.Field("body", strings.Join(strings.Fields(s.Body), " "))
 	}
 }

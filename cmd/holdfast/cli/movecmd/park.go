@@ -49,11 +49,13 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 	p := &parkRun{Runtime: r}
 	cmd := &cobra.Command{
 		Use:   "park Q [ID…]",
-		Short: "Find the message that another library's consumer cannot get past, and park it",
+		Short: "Find the message that blocks another library's consumer, or its key, and park it",
 		Long: "Park finds the message that blocks a consumer of another library, or that it gets again and again. It shows the\n" +
 			"suspect, stores a copy, and then lets the consumer pass it. If the consumers must stop for that, it says so and waits.\n\n" +
 			"Give ids or a filter to choose the messages yourself. On Kafka you must, because only the service's log says which\n" +
-			"record fails. It works on RabbitMQ, Kafka and JetStream.",
+			"record fails. It works on RabbitMQ, Kafka and JetStream.\n\n" +
+			"With a Holdfast consumer on Kafka, it lists the failed records that wait ahead of their keys. The consumer parks\n" +
+			"those that you choose, which frees their keys.",
 		Example: "  holdfast park orders --dry-run\n  holdfast park orders/billing orders-2@1041\n  holdfast park orders --filter body.amount=null",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -139,7 +141,7 @@ func (p *parkRun) run(ctx context.Context, parker parkingService) error {
 	if p.hasAskedToStop {
 		p.Notef("when you have finished parking, start the consumers again")
 	}
-	if report.Parked > 0 {
+	if report.Parked > 0 && !report.InPlace {
 		p.Notef("so that the next one needs no person:   %s", cmdutil.DocsURL+parking.PreventionPage)
 	}
 	if !p.JSON() {
@@ -213,16 +215,20 @@ func (p *parkRun) park(ctx context.Context, parker parkingService, preview parki
 		p.suggestUnchosenSuspect(preview)
 		p.printNextSteps(report)
 	}
+	if report.Pending > 0 && !p.JSON() {
+		fmt.Fprintf(p.Stdout, "%s will be parked in %s when a consumer starts or is free\n",
+			textfmt.Count(report.Pending, "message"), render.Printable(report.To))
+	}
 	report.Missing = append(preview.Missing, report.Missing...)
 	wasNeverFound := len(preview.Missing) > 0
-	wasLostSincePreview := report.Parked < report.Count || len(report.IDs) < len(preview.IDs)
+	wasLostSincePreview := report.Parked+report.Pending < report.Count || len(report.IDs) < len(preview.IDs)
 	switch {
 	case err != nil:
 		return report, err
 	case report.Refusal != "":
 		return report, p.nothingParkedError(report)
 	case wasNeverFound || wasLostSincePreview:
-		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", wanted-report.Parked, wanted, p.suggestedCommand("park")))
+		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", wanted-report.Parked-report.Pending, wanted, p.suggestedCommand("park")))
 	}
 	return report, nil
 }

@@ -54,6 +54,10 @@ func (p *parkRun) printDryRun(report parking.Report) {
 // printNextSteps suggests the replay of the suspects. On Kafka, the healthy records before a suspect are parked with
 // it. It suggests no replay of those, because only a person knows whether their order matters.
 func (p *parkRun) printNextSteps(report parking.Report) {
+	if report.InPlace { // They have kept their own errors.
+		p.Notef("to see them, and then to discard, edit or replay them:   %s", p.suggestedCommand("parked --messages"))
+		return
+	}
 	replay := "replay " + report.ReplayFlags()
 	if p.hasStore {
 		replay += " --why fixed"
@@ -78,6 +82,10 @@ func (p *parkRun) nothingParkedError(report parking.Report) error {
 	}
 	if p.request.Selects() {
 		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.suggestedCommand("park --dry-run"))
+	}
+	if report.InPlace && len(report.Suspects) > 0 {
+		return cmdutil.Incomplete("nothing was parked: their consumer tries them again by itself. To free a key now, name its record, or give a --filter:\n  " +
+			p.suggestedCommand("park", report.Suspects[0].ID))
 	}
 	if len(report.Suspects)+len(report.Heads) > 0 {
 		return cmdutil.Incomplete("nothing was parked: nothing shows that the service fails on one particular message. Its log says which:\n  " +

@@ -2,9 +2,11 @@ package movecmd
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
@@ -33,7 +35,8 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "resume Q",
 		Short: "End a hold early: move held messages back to Q, with their counts",
 		Long: "Resume ends a hold early: it moves held messages back to Q, with their counts. Then it names\n" +
-			"whatever else still stops the queue. To end a pause, use holdfast queue resume.",
+			"whatever else still stops the queue. To end a pause, use holdfast queue resume.\n\n" +
+			"On Kafka, it also wakes the records that wait for a retry ahead of their keys.",
 		Args: queuesession.OneQueue,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), r, args[0]) },
 	}
@@ -101,29 +104,61 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 	// Pass no count of consumers: a hold queue has one of its own, which is no sign of another reader.
 	session.Coverage.RecordOtherReaders(hold.Queue, 0).Print(r)
 	reporter := resultReporter{Runtime: r, pastVerb: "resumed", hidden: session.Coverage.Hidden(hold.Queue)}
-	if depth.Empty() && len(selection.IDs) == 0 {
-		return reporter.finish(triage.Outcome{}, nil)
-	}
 	step := moveStep{Place: hold, Bounds: triage.Bounds{Select: selection, Limit: f.selector.Limit, Window: triage.WindowOf(depth), Rate: f.rate}}
 	preview := newPreview(r, selection, previewStyle{})
-	if _, err := step.count(ctx, driver, depth, preview); err != nil {
+	hasHeld := !depth.Empty() || len(selection.IDs) > 0
+	if hasHeld {
+		if _, err := step.count(ctx, driver, depth, preview); err != nil {
+			return err
+		}
+	}
+	retrying, err := f.countRetrying(ctx, driver, source, step)
+	if err != nil {
 		return err
 	}
-	if step.expected == 0 && len(selection.IDs) > 0 {
+	expected := step.expected + retrying.expected
+	switch {
+	case expected == 0 && len(selection.IDs) > 0:
 		return reporter.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
+	case expected == 0 && !hasHeld:
+		return reporter.finish(triage.Outcome{}, nil)
+	case hasHeld:
+		preview.print()
+		r.Notef("%s: moving %s held messages back to %s", hold.Queue, step.describeCount(depth, reporter.hidden), source)
 	}
-	preview.print()
-	r.Notef("%s: moving %s held messages back to %s", hold.Queue, step.describeCount(depth, reporter.hidden), source)
+	if retrying.expected > 0 {
+		r.Notef("%s: ending the wait of %s", source, textfmt.Count(retrying.expected, "retrying message"))
+	}
 	// Check that the source can take so many messages.
-	if err := checker.Expect(ctx, source, step.expected); err != nil {
+	if err := checker.Expect(ctx, source, expected); err != nil {
 		return reporter.ensureJSONResult(err)
 	}
-	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(step.expected, "message")); err != nil {
+	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(expected, "message")); err != nil {
 		return err
 	}
-	outcome, err := checker.Resume(ctx, driver, hold, source, reporter.withProgress(step.Bounds, step.expected))
+	var outcome triage.Outcome
+	if hasHeld {
+		outcome, err = checker.Resume(ctx, driver, hold, source, reporter.withProgress(step.Bounds, step.expected))
+	}
+	if retrying.expected > 0 && err == nil {
+		var woken triage.Outcome
+		woken, err = checker.Resume(ctx, driver, retrying.Place, source, retrying.Bounds)
+		outcome.Add(triage.Outcome{Total: woken.Moved + woken.Failed + woken.Refused, Moved: woken.Moved, Failed: woken.Failed, Refused: woken.Refused})
+	}
 	err = reporter.finish(outcome, err)
 	return addLimitAdvice(err, f.selector.Limit, outcome.Moved)
+}
+
+// countRetrying returns the step for the messages that wait in place for a retry. It gets what the step for the held
+// ones leaves of --limit. A position names only a held message.
+func (f *resumeFlags) countRetrying(ctx context.Context, driver app.Broker, source string, held moveStep) (step moveStep, err error) {
+	isAtLimit := held.Limit > 0 && held.expected == held.Limit
+	if isAtLimit || slices.ContainsFunc(held.Select.IDs, queuesession.IsPosition) {
+		return step, nil
+	}
+	bounds := triage.Bounds{Select: held.Select, Limit: max(held.Limit-held.expected, 0), Rate: f.rate}
+	step.Place, step.Bounds, step.expected, err = moves.RetryingInPlace(ctx, driver, source, bounds)
+	return step, err
 }
 
 // resumeOnConsole asks the web console to resume, for a user who has logged in there and has named no broker.

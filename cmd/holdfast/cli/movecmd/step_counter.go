@@ -4,9 +4,11 @@ import (
 	"context"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -119,6 +121,9 @@ func (c *stepCounter) countStep(ctx context.Context, step *moveStep, depth broke
 	if hasAmbiguousID := found.Refused > 0; hasAmbiguousID && c.ambiguousID != nil {
 		return c.ambiguousID(step.Queue)
 	}
+	if step.inPlace != "" && c.removes {
+		return cmdutil.Usagef("nothing was removed, because of a message in %s: %s", step.Queue, step.inPlace)
+	}
 	if found.Moved > 0 && c.removes { // After a count, Moved is how many messages would be taken.
 		if err := queues.CheckRemoval(ctx, session.Driver, step.Queue); err != nil {
 			return err
@@ -145,6 +150,10 @@ func (c *stepCounter) needsCount(step *moveStep) bool {
 func (c *stepCounter) needsScan(step *moveStep, depth broker.Depth) bool {
 	if c.limitsToCountedIfAsking && queuesession.CanAsk(c.search.Runtime) {
 		return true
+	}
+	_, listsInPlace := resolve.Unwrap(c.search.Driver).(queues.InPlaceLister)
+	if c.removes && listsInPlace && c.search.Queues.Describe(step.Queue).Role.Returns() {
+		return true // Some of its messages may not be removable.
 	}
 	mustBeExact := c.countIsResult || step.Limit > 0 // The next queue gets the rest of the limit.
 	if depth.Approximate && mustBeExact {

@@ -1,6 +1,7 @@
 package movecmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -23,6 +24,8 @@ type moveStep struct {
 	expected     int  // how many messages it is about to take
 	total        int  // how many the queue has
 	hasUnchecked bool // the filter could not judge every message
+
+	inPlace string // why the first selected message that waits in place cannot be removed
 }
 
 // moveSteps are all steps of a command.
@@ -57,6 +60,7 @@ func (s *moveStep) scan(ctx context.Context, from broker.Sifter, preview *previe
 	options := triage.ListOptions{Select: s.Select, Limit: s.Limit, Window: s.Window}
 	found, err := triage.List(ctx, from, s.Place, options, func(m *broker.Stored) error {
 		s.Counted.Add(m)
+		s.inPlace = cmp.Or(s.inPlace, m.InPlace)
 		unknown.add(m)
 		preview.add(m)
 		return nil

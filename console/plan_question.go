@@ -47,6 +47,7 @@ type draftPage struct {
 	Unread []unreadQueue
 
 	TakesMalformed bool // the box for the Malformed is ticked: the link has asked for it, or there are no others
+	hasKeyOrder    bool // some of the messages may be Kafka records
 	takesHeld      bool // it is a replay without changes, and a server can replay held messages
 
 	Policy         failures.Policy
@@ -110,6 +111,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	}
 	page.TakesMalformed = rc.params.flag("malformed") || page.HasOnlyMalformed()
 	page.addCautions(s.queues)
+	page.hasKeyOrder = slices.ContainsFunc(page.sourceNames(), func(queue string) bool { return strings.Contains(queue, "/") }) // TOPIC/GROUP
 	return page, err
 }
 
@@ -224,11 +226,14 @@ func (page draftPage) IsNarrowed() bool {
 }
 
 // MessageRisks returns the risks that the form has a box for. The user must accept them beforehand, because a new plan
-// leaves out the messages that have such a risk. If Holdfast has parked all the messages, the form offers only the risk
-// of overflowing the queue's length limit.
+// leaves out the messages that have such a risk. If Holdfast has parked all the messages, the form offers only the risks
+// of overflowing the queue's length limit and, on Kafka, of running after later records of a key.
 func (page draftPage) MessageRisks() []queues.Code {
 	if page.HasDeadLetters {
 		return queues.AcceptableOfMessage()
+	}
+	if page.hasKeyOrder {
+		return []queues.Code{queues.Overflow, queues.Superseded}
 	}
 	return []queues.Code{queues.Overflow}
 }

@@ -143,6 +143,7 @@ func (b *actionBuilder) replayIDFor(m storedMessage) string {
 // An [Edit] changes m in place. checked is the message that the checker judges: m itself, or in a [Mirror] the original
 // from the scan.
 func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage, checked *broker.Stored) (a broker.Action, out *broker.Stored, err error) {
+	failedBehind := bp.failedBehind(ctx, m) // before an edit changes m
 	a, whyRefused := bp.action(m)
 	previewHadAllOriginals := bp.FromOriginals > 0 && bp.KeptEdits == 0
 	if whyRefused == "" && previewHadAllOriginals && bp.keepsEdit(m) {
@@ -157,6 +158,7 @@ func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, 
 	}
 	if whyRefused == "" && bp.Kind != Answer {
 		bp.checker(brokerName).Measure(checked, out.Message) // a limit in bytes applies to the edited size
+		bp.checker(brokerName).FailedBehind = failedBehind
 		whyRefused, err = bp.checker(brokerName).AdmitMessage(ctx, checked, a)
 	}
 	if whyRefused != "" {

@@ -28,6 +28,7 @@ type batchPublisher struct {
 	halted         atomic.Bool                     // the executor is stopping, so no further message may be sent
 	copyPublishers map[string]broker.CopyPublisher // the open publishers, by broker name
 	checkers       map[string]*moves.Checker       // by broker name
+	unsent         map[storedKey]unsentRecords     // of the current batch: see [batchPublisher.failedBehind]
 }
 
 // start runs the goroutine that sends batches, until ctx ends or stop is called.
@@ -218,6 +219,7 @@ func (bp *batchPublisher) load(ctx context.Context, items []planItem) (map[int64
 		seqs[i] = it.seq
 	}
 	messages := make(map[int64]storedMessage, len(seqs))
+	bp.unsent = map[storedKey]unsentRecords{}
 	var sent []sentLetter
 	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
 		bp.loadRules(t)

@@ -64,7 +64,8 @@ func (all Groups) Add(m *broker.Stored) {
 		if strings.HasPrefix(Failure(m), fingerprint.Unexplained) {
 			g.Hint = cmp.Or(dlqformat.ErrorHeaderHint(m.Message.Headers), dlqformat.ErrorFieldHint(m.Message.Body))
 		}
-		if g.Hint == "" && !parkedByHoldfast(m) {
+		isHeld := m.Capture != nil && m.Capture.Lap > 0 // by Holdfast, which has recorded the error
+		if g.Hint == "" && !parkedByHoldfast(m) && !isHeld && m.InPlace == "" {
 			g.Hint = dlqformat.SettingHint(deadLetterOf(m), m.DeadLettered)
 		}
 		all[failure.ID] = g

@@ -14,9 +14,9 @@ import (
 type QueueRules = queues.Rules
 
 // RiskOptions adjust the check that an operation makes before it publishes each copy of a message. The check refuses a
-// message if its copy would miss its queue, expire, stay unread, push out another message or overwrite a newer value.
-// It only reports other risks. Its facts come from optional methods of the driver, so pass the driver itself to the
-// operation, or a type that embeds it.
+// message if its copy would miss its queue, expire, stay unread, push out another message, overwrite a newer value or
+// run after later records of its Kafka key. It only reports other risks. Its facts come from optional methods of the
+// driver, so pass the driver itself to the operation, or a type that embeds it.
 type RiskOptions struct {
 	// Accept has the codes of risks that should not refuse a message, such as "expiry".
 	Accept []string

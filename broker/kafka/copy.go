@@ -54,6 +54,7 @@ func (d *delivery) buildCopy(set broker.Settlement) *kgo.Record {
 		partition = 1 + slices.Index(s.sub.Rungs, set.Delay) // after replayPartition
 	}
 	r := readRecord(d.raw, d.partition.kind).withStamp(d.failure).withCapture(set.Capture)
+	r.isUnordered = kind == parkedTopic && s.broker.conf.Unordered
 	// A queue of several topics must know to which of them a copy belongs. Add that as r.home, unless r.home or
 	// r.position (where it was first read) names the topic already.
 	if d.topic != parsePartition(cmp.Or(r.home, r.position)).topic && s.topology.isMultiTopic() {
@@ -134,6 +135,7 @@ const (
 	headerKey       = envelopePrefix + "key"
 	headerTimestamp = envelopePrefix + "timestamp"
 	headerDelay     = envelopePrefix + "delay-ms" // counted from the copy's own timestamp
+	headerUnordered = envelopePrefix + "unordered"
 )
 
 // record is a Kafka record as its producer wrote it, whichever topic holds it now. Its methods never write to the slices
@@ -148,6 +150,9 @@ type record struct {
 	// usually the partition in position. Otherwise home names it, as TOPIC/PARTITION: for example, if the record was
 	// first read from a dead-letter topic, or is published for one topic of a group that reads several.
 	home string
+
+	// isUnordered says that a consumer with ordered=false has parked it, so that a replay need not mind its key's order.
+	isUnordered bool
 }
 
 // readRecord reads a record from a topic of this kind. Only the driver's own topics have envelopes that can be trusted.
@@ -158,6 +163,7 @@ func readRecord(raw *kgo.Record, kind topicKind) record {
 		r.position = string(position)
 		home, _ := lastHeader(raw.Headers, headerHome)
 		r.home = string(home)
+		_, r.isUnordered = lastHeader(raw.Headers, headerUnordered)
 		if _, null := lastHeader(raw.Headers, HeaderTombstone); null && len(r.value) == 0 { // a copy has an empty value in place of null
 			r.value = nil
 		}
@@ -201,6 +207,14 @@ func positionOf(raw *kgo.Record) string {
 	text = strconv.AppendInt(append(text, '/'), int64(raw.Partition), 10)
 	text = strconv.AppendInt(append(text, '/'), raw.Offset, 10)
 	return string(strconv.AppendInt(append(text, '@'), max(raw.Timestamp.UnixMilli(), 0), 10))
+}
+
+// parsePosition reads a value of [HeaderPosition].
+func parsePosition(position string) (recordPosition, bool) {
+	withoutTime, _, _ := strings.Cut(position, "@")
+	offset, err := strconv.ParseInt(withoutTime[strings.LastIndex(withoutTime, "/")+1:], 10, 64)
+	at := recordPosition{parsePartition(position), offset}
+	return at, err == nil && at.index >= 0
 }
 
 func isEnvelopeHeader(name string) bool { return strings.HasPrefix(name, envelopePrefix) }
@@ -250,6 +264,9 @@ func (r record) wrapped(topic string, partition int32, delay time.Duration) *kgo
 	out.Headers = appendHeader(r.headersWithTimestamp(), HeaderPosition, r.position)
 	if r.home != "" {
 		out.Headers = appendHeader(out.Headers, headerHome, r.home)
+	}
+	if r.isUnordered {
+		out.Headers = appendHeader(out.Headers, headerUnordered, "true")
 	}
 	if r.key != nil {
 		out.Headers = appendHeader(out.Headers, headerKey, r.key)

@@ -113,6 +113,7 @@ func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
 // check.
 func (b *Broker) InspectMessages() queues.InspectFunc {
 	i := &copyInspector{broker: b, copies: copyBuilder{broker: b}, compacted: map[string]*compactedTopic{}, sources: map[string]*recentRecords{}}
+	order := newOrderCheck(b)
 	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
 		if to.Queue != "" && to.Queue == m.Queue { // m only goes back to the dead-letter or parked topic that it is from
 			return nil
@@ -126,8 +127,10 @@ func (b *Broker) InspectMessages() queues.InspectFunc {
 			facts.Superseded, err = i.superseded(ctx, m, to)
 		}
 		if hidden, isHidden := errors.AsType[*hiddenSettingsError](err); isHidden {
-			facts.Unknown = hidden.Error()
-			return nil
+			facts.Unknown, err = hidden.Error(), nil
+		}
+		if err == nil && !facts.Superseded {
+			facts.Passed, err = order.passed(ctx, m, to, facts.FailedBehind)
 		}
 		return err
 	}

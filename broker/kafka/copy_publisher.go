@@ -228,6 +228,7 @@ const (
 	// nativeEmptyKey is set if the key is empty rather than null.
 	nativeEmptyKey    = dlqformat.KafkaEmptyKey
 	nativeHome        = "home"         // see headerHome
+	nativeUnordered   = "unordered"    // see headerUnordered
 	nativeHeaderOrder = "header-order" // the names of the producer's headers, escaped and separated by spaces
 )
 
@@ -240,6 +241,9 @@ func nativeFields(r record) map[string]string {
 	}
 	if r.home != "" {
 		native[nativeHome] = r.home
+	}
+	if r.isUnordered {
+		native[nativeUnordered] = "true"
 	}
 	var order []string
 	for _, h := range r.headers {
@@ -257,6 +261,7 @@ func nativeFields(r record) map[string]string {
 func restoreRecord(m *broker.Stored) record {
 	r := recordOf(m.Message, m.Message.Origin.Key)
 	r.home = cmp.Or(m.Native[nativeHome], r.home)
+	r.isUnordered = m.Native[nativeUnordered] != ""
 	if r.key == nil && m.Native[nativeEmptyKey] != "" {
 		r.key = []byte{}
 	}

@@ -15,7 +15,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -90,10 +89,8 @@ func readNote(raw *kgo.Record) (note, bool) {
 	}
 	position, _ := lastHeader(raw.Headers, HeaderPosition)
 	n := note{kind: noteKind(kind), position: string(position), raw: raw}
-	withoutTime, _, _ := strings.Cut(n.position, "@")
-	offset, err := strconv.ParseInt(withoutTime[strings.LastIndex(withoutTime, "/")+1:], 10, 64)
-	n.recordPosition = recordPosition{parsePartition(n.position), offset}
-	return n, err == nil
+	n.recordPosition, isNote = parsePosition(n.position)
+	return n, isNote
 }
 
 // failure returns what an owner's note says, and when the wait ends. It returns nil if the note is invalid, or of

@@ -85,12 +85,16 @@ func (b *Broker) Sift(
 	// Before the first copy or drop, check that records can be removed, and create the topic for that if it is needed.
 	// A scan that only browses needs neither.
 	prepare := sync.OnceValue(func() error { return b.removals.prepare(context.WithoutCancel(ctx), q) })
+	prepareNotes := sync.OnceValue(func() error { return b.checkNotes(context.WithoutCancel(ctx), q) })
 	run := sift.Run{Options: opts, Pick: func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		a, err := pick(ctx, m)
-		if err == nil && (a.Verb == broker.VerbCopy || a.Verb == broker.VerbDrop) {
-			err = prepare() // a missing grant must end the scan, which the error of one copy would not
+		switch { // a missing grant must end the scan, which the error of one copy would not
+		case err != nil || (a.Verb != broker.VerbCopy && a.Verb != broker.VerbDrop):
+			return a, err
+		case m.InPlace != "":
+			return a, prepareNotes()
 		}
-		return a, err
+		return a, prepare()
 	}}
 	mover := sift.NewMover(ctx, &run, scanWindow, s.remove)
 	err = mover.Finish(s.scan(ctx, mover))

@@ -94,6 +94,11 @@ func (b *Broker) addInPlace(ctx context.Context, q *backlog) error {
 	return err
 }
 
+// checkNotes fails if this user may not leave requests for the owners of q.inPlace, which must not be empty.
+func (b *Broker) checkNotes(ctx context.Context, q *backlog) error {
+	return b.removals.check(ctx, &backlog{queue: q.inPlace[0].raw.Topic})
+}
+
 // excludeInPlace takes the records that wait in place out of a group's backlog, since they count as held or retrying.
 // If this user may not read the notes, they stay.
 func (b *Broker) excludeInPlace(ctx context.Context, q *backlog) (err error) {

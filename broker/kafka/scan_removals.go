@@ -141,6 +141,9 @@ func (b *Broker) CheckRemoval(ctx context.Context, queue string) error {
 	if err != nil {
 		return err
 	}
+	if len(q.inPlace) > 0 { // those can be woken, even in a retry topic whose copies must stay
+		return b.checkNotes(ctx, q)
+	}
 	return b.removals.check(ctx, q)
 }
 

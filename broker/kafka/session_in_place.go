@@ -24,16 +24,18 @@ type failure struct {
 	failedAlone bool // see [broker.Settlement]
 }
 
-// keepsPlace reports whether the record waits in place if it fails. A key that only names the kind of event does not
-// count, because one bad record would then stop all events of that kind.
+// keepsPlace reports whether the record waits in place if it fails.
 func (d *delivery) keepsPlace() bool {
 	key := d.entry.key
-	if d.partition.kind != appTopic || key == "" {
-		return false
-	}
-	_, hasOrderingKey := lastHeader(d.raw.Headers, broker.HeaderOrderingKey)
-	namesKind := key == d.message.Type || strings.HasPrefix(key, d.topic+".")
-	return hasOrderingKey || !namesKind || d.session.sub.StrictOrder
+	return d.partition.kind == appTopic && key != "" && (d.session.sub.StrictOrder || keepsOrder(key, d.topic, d.message.Type, d.raw.Headers))
+}
+
+// keepsOrder reports whether the later records of a key must not pass one that fails. A key that only names the kind of
+// event does not count, because one bad record would then stop all events of that kind.
+func keepsOrder(key, topic, messageType string, headers []kgo.RecordHeader) bool {
+	_, hasOrderingKey := lastHeader(headers, broker.HeaderOrderingKey)
+	namesKind := key == messageType || strings.HasPrefix(key, topic+".")
+	return key != "" && (hasOrderingKey || !namesKind)
 }
 
 // waitsInPlace reports whether a settlement that would publish a copy keeps the record in place instead.

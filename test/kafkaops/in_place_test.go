@@ -130,8 +130,8 @@ func TestInPlace_resume_and_replay_only_wake_the_record(t *testing.T) {
 	for _, c := range []struct{ name, policy, command, result string }{
 		{"resume_held", holdsForLong, "resume $Q --yes", "resumed 1"},
 		{"resume_retrying", retriesForLong, "resume $Q --yes", "resumed 1"},
-		{"replay_held", holdsForLong, "replay $Q --yes --wait 30s", "1 processed"},
-		{"replay_retrying", retriesForLong, "replay $Q --yes --wait 30s --from RETRY", "1 processed"},
+		{"replay_held", holdsForLong, "replay $Q --yes --wait=30s", "1 processed"},
+		{"replay_retrying", retriesForLong, "replay $Q --yes --wait=30s --from RETRY", "1 processed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onEachKafka(t, func(s *site) {
@@ -164,18 +164,18 @@ func TestInPlace_nothing_removes_changes_or_doubles_the_record(t *testing.T) {
 		for _, line := range []string{
 			"discard" + from,
 			"discard --dry-run" + from,
-			"export --remove --out removed.jsonl" + from,
-			"edit" + from + " " + k.peek(k.hold).ID + " --body-file body.json",
+			"export --remove --file removed.jsonl" + from,
+			"edit" + from + " " + k.peek(k.hold).ID + " --body body.json",
 			"replay --set body.step=9" + from,
-			"replay --to origin --accept-risk fanout" + from,
-			"replay --force --to-queue " + other + from,
+			"replay --to origin" + from,
+			"replay --to-queue " + other + from,
 		} {
 			if out, code := s.try(line); code == testenv.ExitOK || !strings.Contains(out, s.expand(k.parkStep())) {
 				s.Errorf("%s: exit code %d: %s", line, code, out)
 			}
 		}
 
-		s.run(testenv.ExitOK, "export --out held.jsonl"+from, "exported 1")
+		s.run(testenv.ExitOK, "export --file held.jsonl"+from, "exported 1")
 		s.run(testenv.ExitOK, "import held.jsonl --yes", "imported 0")
 		s.run(testenv.ExitOK, "import held.jsonl --yes --to-queue $Q", "imported 0")
 		s.run(testenv.ExitIncomplete, "import held.jsonl --yes --to-queue "+s.parked, k.parkStep())
@@ -204,7 +204,7 @@ func TestInPlace_park_frees_the_key_and_keeps_the_error(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(holdsForLong)
 		held := k.peek(k.hold)
-		s.run(testenv.ExitOK, "export $Q --out held.jsonl --from "+k.hold, "exported 1")
+		s.run(testenv.ExitOK, "export $Q --file held.jsonl --from "+k.hold, "exported 1")
 		s.run(testenv.ExitOK, "park $Q $T-0@0 --yes", "parked 1 message in "+s.parked)
 		k.wantDone(secondBody)
 		parked := k.peek(s.parked)
@@ -235,23 +235,102 @@ func TestInPlace_a_plan_wakes_the_record_and_learns_its_outcome(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(holdsForLong)
 		s.serve("queues: ['$Q']", 0)
-		s.run(testenv.ExitOK, "groups", "the bank is down")
-		s.run(testenv.ExitOK, "messages queue:$Q", "the bank is down")
+		s.run(testenv.ExitOK, "parked $Q", "the bank is down", "!can record its error")
 		k.isFixed.Store(true)
-		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait 60s", "1 processed")
+		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait=60s", "1 processed")
 		k.wantDone(firstBody, secondBody)
 	})
 }
 
+// console starts holdfast console, and returns its address and the path of the queue's page.
+func (s *site) console() (address, queuePage string) {
+	listen := testenv.FreeAddress(s)
+	s.start("console $Q --listen " + listen)
+	return "http://" + listen, "/queue?" + url.Values{"broker": {"default"}, "queue": {s.queue}}.Encode()
+}
+
+// post sends fields as JSON, and checks that the answer has text, apart from white space.
+func (s *site) post(address, path, fields, text string) {
+	s.Helper()
+	answer := testenv.PostJSON(address+"/api/v1"+path, s.expand("{"+fields+"}"))
+	s.Log(answer)
+	if !strings.Contains(strings.Join(strings.Fields(answer), ""), text) {
+		s.Fatalf("the answer to %s lacks %s", path, text)
+	}
+}
+
+const ofQueue = `"broker":"default","queue":"$Q","why":"a test"`
+
 func TestInPlace_the_console_shows_and_parks_the_record(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(holdsForLong)
-		address := testenv.FreeAddress(s)
-		s.start("console $Q --listen " + address)
-		source := url.Values{"broker": {"default"}, "queue": {s.queue}}
-		page := s.awaitPage("http://"+address+"/queue?"+source.Encode(), "Park a held record")
-		s.awaitPage("http://"+address+"/queue?"+source.Encode(), "the bank is down")
-		_ = page
+		address, queuePage := s.console()
+		s.awaitPage(address+queuePage, "Park a held record")
+		s.awaitPage(address+queuePage, "the bank is down")
+		s.post(address, "/queue/suspects", ofQueue, "thebankisdown")
+		s.post(address, "/queue/park", ofQueue+`,"suspect":["$T-0@0"],"count":1`, `"parked":1`)
+		k.wantDone(secondBody)
+	})
+}
+
+func TestInPlace_the_console_only_wakes_the_record(t *testing.T) {
+	for _, c := range []struct{ name, policy string }{{"held", holdsForLong}, {"retrying", retriesForLong}} {
+		t.Run("resume_"+c.name, func(t *testing.T) {
+			onEachKafka(t, func(s *site) {
+				k := s.blockKey(c.policy)
+				address, queuePage := s.console()
+				s.awaitPage(address+queuePage, "</main>")
+				k.isFixed.Store(true)
+				s.post(address, "/outages/resume", ofQueue, `"count":1`)
+				k.wantDone(firstBody, secondBody)
+			})
+		})
+	}
+	t.Run("replay", func(t *testing.T) {
+		onEachKafka(t, func(s *site) {
+			k := s.blockKey(holdsForLong)
+			address, queuePage := s.console()
+			s.awaitPage(address+queuePage, "the bank is down")
+			k.isFixed.Store(true)
+			s.post(address, "/plans", `"kind":"replay","q":"queue:$Q","why":"fixed","include_held":true`, "plans/1")
+			s.startPlan(address, 1)
+			s.awaitPage(address+"/api/v1/plans/1", `"fates":{"done":1}`)
+			k.wantDone(firstBody, secondBody)
+		})
+	})
+}
+
+func (s *site) startPlan(address string, id int) {
+	s.Helper()
+	s.post(address, fmt.Sprintf("/plans/%d/start", id), `"why":"fixed"`, "plans/")
+}
+
+func TestInPlace_a_plan_learns_that_the_record_has_failed_again(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		k := s.blockKey(holdsForLong)
+		s.serve("queues: ['$Q']", 0)
+		out, code := s.try("replay $Q --yes --why fixed --wait=60s")
+		s.Log(out)
+		if code == testenv.ExitOK || strings.Contains(out, "1 processed") || !strings.Contains(out, "the bank is down") {
+			s.Errorf("exit code %d", code)
+		}
 		k.wantNoCopy()
+		s.awaitDepth(k.hold, 1)
+	})
+}
+
+func TestInPlace_the_note_has_no_body_and_no_error_of_a_secret(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		k := s.blockKey(holdsForLong + " --sensitive-keys queue:$Q")
+		for _, note := range s.records(k.hold, 2) { // of the retry, and of the hold
+			if text := fmt.Sprintf("%s %s", note.Key, note.Headers); note.Value != nil || strings.Contains(text, "bank") || strings.Contains(text, "step") {
+				s.Errorf("a note has the value %q, and %s", note.Value, text)
+			}
+		}
+		s.run(testenv.ExitOK, "peek $Q --from "+k.hold, "!step", "!bank")
+		s.run(testenv.ExitIncomplete, "park $Q --yes", "$T-0@0", "!step", "!bank")
+		s.run(testenv.ExitIncomplete, "park $Q $T-0@0 --yes", "secret")
+		s.records(s.parked, 0)
+		s.awaitDepth(k.hold, 1)
 	})
 }

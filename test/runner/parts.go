@@ -61,7 +61,7 @@ const (
 
 // slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.
 const slowUpgrades = "^TestThisVersion$|^TestWorkOnKafkaIsFinished$|^TestWorkOnAListOfTopicsIsFinished$|^TestIncidentOnPostgresIsFinished$|^TestWorkOfATeamOnPostgresIsFinished$|^TestTurnOnKafkaIsTaken$|^TestControlsOnPostgresAreObeyed$|" +
-	"^TestParkedByHandOnKafkaJoinsTheReplayTopic$"
+	"^TestParkedByHandOnKafkaJoinsTheReplayTopic$|^TestTheLastReleaseTakesNoNoteForAMessage$"
 
 // The part stores runs its packages whole, but for these tests of speed, of what people are shown, of duplicates and of a pooler.
 const (

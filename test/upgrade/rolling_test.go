@@ -16,14 +16,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestConsumersOfTheLastReleaseShareAQueueWithTodays(t *testing.T) {
-	t.Parallel()
+func buildLastRelease(t *testing.T) (program string) {
 	previous := filepath.Join(t.TempDir(), "holdfast-previous")
 	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s", "-o", previous, "./cmd/holdfast")
 	build.Dir = testenv.CheckOutLastRelease(t)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the last release: %v\n%s", err, out)
 	}
+	return previous
+}
+
+func TestConsumersOfTheLastReleaseShareAQueueWithTodays(t *testing.T) {
+	t.Parallel()
+	previous := buildLastRelease(t)
 	for name, on := range map[string]func(*deployment) *deployment{"jetstream": (*deployment).onJetStream, "rabbitmq": (*deployment).onRabbitMQ} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -52,6 +52,7 @@ func TestSample_has_every_field_that_outlives_a_delivery(t *testing.T) {
 	apart := map[string]bool{
 		"Position": true, "MoreParts": true, "Ref": true, "Redelivered": true, "Try": true, "CaptureErr": true, "Expires": true, "Outbox": true,
 		"OtherNamespace":  true, // compared with the namespace of whoever read it
+		"InPlace":         true, // such a message is never stored
 		"Priority":        true, // kept in Native
 		"OrderingKey":     true, // kept in its header
 		"Wire":            true, // kept in Native

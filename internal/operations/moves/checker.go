@@ -40,6 +40,9 @@ type Config struct {
 	// error ends the move. See [Backup].
 	SaveOriginal func(*broker.Stored) error
 
+	// FailedBehind is set for each message that comes from the failure store: see [queues.Message].
+	FailedBehind queues.FailedBehindFunc
+
 	Redirected bool // a person has chosen the target queue, as with --to-queue
 	ToOrigin   bool // the copies go to the exchange and key of their first publication
 	Stored     bool // the messages come from the failure store (Holdfast's database), and not from the broker

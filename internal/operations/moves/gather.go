@@ -72,6 +72,7 @@ func (c *Checker) moveWithMessage(ctx context.Context, m *broker.Stored, a broke
 	from := c.failureQueue(ctx, m.Queue)
 	facts := FactsOf(m, a, c.Secrets)
 	facts.Growth = c.editGrowth
+	facts.FailedBehind = c.FailedBehind
 	// In a queue that is only named like a dead-letter queue, a message without a record of a failure may be live work.
 	facts.Unrecorded = from.Evidence.NeedsRecord() && c.Unrecorded(m)
 	if a.Verb == broker.VerbCopy {

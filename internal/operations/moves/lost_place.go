@@ -24,9 +24,9 @@ func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queue
 	return []queues.Risk{{Code: queues.OtherRule, Level: queues.Note, OfMessage: true, Queue: target, Detail: text}}
 }
 
-// MayHaveLostPlaces reports whether a replay from the queue from to the consumer group queue may include such records.
-// That is so if from is the group's parked queue although the group does not use Holdfast, because then a person has
-// parked them. The caller should rehearse the replay, so that the warning comes before a person confirms.
+// MayHaveLostPlaces reports whether a replay from the queue from to the consumer group queue may include such records, or
+// ones that later records have passed since their consumer parked them. That is so if from is the group's parked queue.
+// The caller should rehearse the replay, so that a person hears of them before the question.
 func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
 	places, hasPlaces := c.Driver.(broker.FailureQueueNamer)
 	_, parksByHand := c.Driver.(queues.SuspectFinder)
@@ -36,6 +36,9 @@ func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) boo
 	}
 	if parked, _ := places.ParkedPlace(queue); parked != from {
 		return false
+	}
+	if _, keepsOrder := c.Driver.(queues.InPlaceLister); keepsOrder {
+		return true
 	}
 	t, err := c.target(ctx, queue)
 	// Detour says that replays go to a topic that only Holdfast's consumers read, so the group uses Holdfast. An error

@@ -235,8 +235,8 @@ func (c *checker) checkReplay() {
 	if msg.Unreachable != "" {
 		c.add(Risk{Code: Unreachable, Level: Refuse, OfMessage: true, Detail: msg.Unreachable})
 	}
-	if msg.Superseded {
-		c.addMessageRisk(Superseded, Refuse)
+	if msg.Superseded || msg.Passed != "" {
+		c.add(Risk{Code: Superseded, Level: Refuse, OfMessage: true, Detail: msg.Passed})
 	}
 	if msg.Unknown != "" && c.to.Unknown == "" { // otherwise the question about the whole move covers it
 		c.add(Risk{Code: UnknownLimits, Level: Refuse, OfMessage: true, Detail: msg.Unknown})

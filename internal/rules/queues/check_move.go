@@ -3,6 +3,8 @@ package queues
 import (
 	"slices"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // This file has the input of [Check]: the facts about a move, and about its current message. A move takes failed
@@ -79,6 +81,11 @@ type Message struct {
 	// Superseded says that the target is compacted, and has a newer value or a tombstone for its key.
 	Superseded bool
 
+	// Passed tells people that later messages of its key have passed it since it was parked, or why that is not known.
+	// The caller of an [InspectFunc] sets FailedBehind if the message comes from the failure store.
+	Passed       string
+	FailedBehind FailedBehindFunc
+
 	// Unknown says why Superseded could not be checked. Its copy may go to a topic that the check of the target has not
 	// covered, as if it returns to its origin.
 	Unknown string
@@ -126,6 +133,9 @@ type Message struct {
 	LargeHeaders   bool   // the driver may have to cut some headers of its copy short
 	OtherNamespace string // the consumer that parked it uses this other prefix for its names on the broker
 }
+
+// FailedBehindFunc reports whether the failure store has a later record that will not run before the checked one.
+type FailedBehindFunc func(later dlqformat.KafkaSource) (bool, error)
 
 // Headroom is a limit at which a broker rejects copies, and for which nothing shows exactly how many will fit. Unlike a
 // [Capacity], it only leads to a warning.

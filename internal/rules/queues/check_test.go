@@ -49,6 +49,7 @@ func TestCheck(t *testing.T) {
 		"named_api_is_silent":     {Move{Kind: Resume}, busy(Rules{Unknown: "timeout", Required: true}), UnknownLimits, Ask},
 		"unread":                  {three, busy(Rules{Unread: "start a sidecar"}), Unread, Refuse},
 		"secret":                  {replay(Message{Secret: true}), Target{}, Secret, Refuse},
+		"passed":                  {replay(Message{Passed: "later records have passed it"}), Target{}, Superseded, Refuse},
 		"superseded":              {replay(Message{Superseded: true}), Target{}, Superseded, Refuse},
 		"redriven":                {replay(Message{RedrivenBy: "job"}), Target{}, Redriven, Refuse},
 		"dropped_property":        {replay(Message{Dropped: []string{"subject"}}), Target{}, DroppedProperty, Refuse},

@@ -68,6 +68,8 @@ func (r Risk) Text() string {
 	wording := wordings[r.Code]
 	text := wording.what
 	switch {
+	case r.Code == Superseded && r.Detail != "":
+		text, wording.remedy = "{detail}", "discard it if it is outdated"
 	case r.Code == Overflow && r.OfMessage:
 		text += ", and this copy would push out one that is still needed"
 	case r.Code == Overflow && r.N > 0:

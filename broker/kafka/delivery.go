@@ -61,6 +61,8 @@ type delivery struct {
 	isNoted bool      // it has waited in the consumer: see session_kept.go
 	slowAt  time.Time // when it begins to count as slow; zero until a record of its key waits behind it
 	index   int       // in the session's deliverySet
+
+	outcome *heldOutcome // of the settlement that has begun, if it was held in place
 }
 
 // deliverySet is cheaper than a map. Removing a delivery moves the last one into its place, so only a backward loop
@@ -217,7 +219,7 @@ func (d *delivery) beginSettlement(set broker.Settlement, done func(error)) (pub
 	case stateCopying, stateSettled:
 		return false, fmt.Errorf("kafka: settle: %w", broker.ErrSettled)
 	}
-	d.state = stateCopying
+	d.state, d.outcome = stateCopying, d.outcomeOf(set)
 	s.settling++ // Close waits until done is called
 	switch {
 	case needsCopy(set):
@@ -282,6 +284,7 @@ func (d *delivery) endSettlement(w commitWaiter, err error) {
 // acknowledge settles the record in the ledger. It frees the key and the slot of the prefetch even before the commit.
 // That is safe because commits are cumulative: none can have the next record's settlement without this one.
 func (d *delivery) acknowledge(w commitWaiter) {
+	d.session.notes.rememberOutcome(d)
 	d.partition.settle(d.entry)
 	d.freeKey()
 	d.finish(stateSettled)

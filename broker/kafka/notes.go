@@ -125,9 +125,9 @@ func (r record) withStamp(f *failure) record {
 	return r
 }
 
-// isNewStamp reports whether stamp is that of a replay which f does not know.
-func (f *failure) isNewStamp(stamp []kgo.RecordHeader) bool {
-	return len(stamp) > 0 && !slices.EqualFunc(stamp, f.stamp, func(a, b kgo.RecordHeader) bool {
+// isNewStamp reports whether stamp is that of a replay, and of another than known.
+func isNewStamp(stamp, known []kgo.RecordHeader) bool {
+	return len(stamp) > 0 && !slices.EqualFunc(stamp, known, func(a, b kgo.RecordHeader) bool {
 		return a.Key == b.Key && bytes.Equal(a.Value, b.Value)
 	})
 }
@@ -136,7 +136,7 @@ func (f *failure) isNewStamp(stamp []kgo.RecordHeader) bool {
 // outcome, so it counts even if the record has failed once more since the replay has seen it.
 func (n note) wakes(f *failure) bool {
 	answers, _ := lastHeader(n.raw.Headers, headerAnswers)
-	isLateReplay := string(answers) == strconv.Itoa(f.capture.Failures-1) && f.isNewStamp(n.stamp())
+	isLateReplay := string(answers) == strconv.Itoa(f.capture.Failures-1) && isNewStamp(n.stamp(), f.stamp)
 	return n.kind == noteWake && (string(answers) == strconv.Itoa(f.capture.Failures) || isLateReplay)
 }
 
@@ -192,6 +192,8 @@ type noteReader struct {
 
 	log  *partitionLog // nil while it does not follow
 	next int64
+
+	outcomes map[string]*heldOutcome // by position; the session's lock guards it
 }
 
 // awaitsNotes reports whether e may have failed under an earlier owner, whose notes are not read yet. Once they are, it
@@ -267,6 +269,8 @@ func (r *noteReader) wanted() (since time.Time, loading []*partition, isNeeded b
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	since = time.Now().Add(-time.Minute) // before any note that an operator can have answered since the last poll
+	r.forgetOldOutcomes()
+	isNeeded = len(r.outcomes) > 0
 	for _, p := range s.assigned.partitions {
 		isNeeded = isNeeded || len(p.blockers) > 0
 		if p.hasNotes || p.needsNotesSince.IsZero() {
@@ -312,6 +316,9 @@ func (r *noteReader) read(since time.Time) error {
 func (s *session) applyNote(n note) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if n.kind == noteWake {
+		s.notes.answerLate(n.position, n.stamp())
+	}
 	p := s.assigned.partition(n.partitionID)
 	if p == nil {
 		return

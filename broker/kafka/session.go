@@ -129,7 +129,7 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	s.watcher = &topicWatcher{session: s, checkNow: make(signal, 1)}
 	s.holds = &holdReader{s, make(signal, 1)}
 	s.tails = &tailReader{s, make(signal, 1), map[partitionID]*partitionLog{}}
-	s.notes = &noteReader{session: s, wake: make(signal, 1)}
+	s.notes = &noteReader{session: s, wake: make(signal, 1), outcomes: map[string]*heldOutcome{}}
 	s.retention = &retentionGuard{s, make(signal, 1)}
 	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
 	s.selects = b.names.selector(topology.source)

@@ -69,7 +69,7 @@ func (d *delivery) newFailure(set broker.Settlement) *failure {
 
 // block is [partition.block] after a call has failed. The session's lock is held.
 func (d *delivery) block(f *failure, due time.Time) {
-	if latest := d.entry.failure; latest != nil && f.isNewStamp(latest.stamp) { // a replay has come during the call
+	if latest := d.entry.failure; latest != nil && isNewStamp(latest.stamp, f.stamp) { // a replay has come during the call
 		f, due = f.woken(latest.stamp), time.Now()
 	}
 	d.partition.block(d.entry, f, due)

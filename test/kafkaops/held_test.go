@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -29,7 +31,7 @@ func TestReplay_leaves_a_held_record_that_its_consumer_is_returning(t *testing.T
 			}
 		}))
 		s.Cleanup(server.Close)
-		s.produce(orders(s.topic, 1)...)
+		s.produce(&kgo.Record{Topic: s.topic, Value: []byte(firstBody)}) // without a key, it is held as a copy
 		s.start("consume --queue $Q --backoff 100ms --hold 1s --exhausted hold --brake 0 --timeout 5m --log-level error --http " + server.URL)
 		s.eventually("the hold has ended", func() bool { return calls.Load() == callAfterHold })
 
@@ -45,7 +47,7 @@ func TestReplay_leaves_a_held_record_that_its_consumer_is_returning(t *testing.T
 
 func TestReplay_takes_a_due_held_record_that_nobody_returns(t *testing.T) {
 	onEachKafka(t, func(s *site) {
-		s.produce(orders(s.topic, 1)...)
+		s.produce(&kgo.Record{Topic: s.topic, Value: []byte(firstBody)})
 		v := s.startService(http.StatusInternalServerError, "--exhausted hold --hold 4s --laps 100")
 		s.awaitDepth(s.driver.HoldPlace(s.queue), 1)
 		v.stop()

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -26,7 +27,8 @@ const (
 	retriesForLong = "--backoff 1h"
 )
 
-// blockedKey is a service that fails the first of two records of one key, until it is fixed.
+// blockedKey is a service that fails the first of two records of one key, until it is fixed and somebody has woken that
+// record. A held record also runs by itself, and must not be gone before a test has found it.
 type blockedKey struct {
 	*site
 	isFixed     atomic.Bool
@@ -47,7 +49,7 @@ func (s *site) blockKey(policy string) *blockedKey {
 		body, _ := io.ReadAll(r.Body)
 		switch {
 		case r.Method != http.MethodPost:
-		case string(body) == firstBody && !k.isFixed.Load():
+		case string(body) == firstBody && (!k.isFixed.Load() || !k.isWoken()):
 			http.Error(w, "the bank is down", http.StatusInternalServerError)
 		default:
 			k.mu.Lock()
@@ -67,6 +69,20 @@ func (s *site) blockKey(policy string) *blockedKey {
 		s.awaitDepth(k.hold, 1)
 	}
 	return k
+}
+
+// isWoken reports whether the hold topic has a request to wake a record.
+func (k *blockedKey) isWoken() (found bool) {
+	ends, _ := k.admin.ListEndOffsets(k.Context(), k.hold)
+	end, _ := ends.Lookup(k.hold, 0)
+	client := k.newClient(kgo.ConsumeTopics(k.hold), kgo.FetchMaxWait(100*time.Millisecond))
+	defer client.Close()
+	for next := int64(0); next < end.Offset && k.Context().Err() == nil; {
+		for _, r := range client.PollFetches(k.Context()).Records() {
+			next, found = r.Offset+1, found || strings.HasPrefix(string(r.Key), "wake ")
+		}
+	}
+	return found
 }
 
 // wantDone waits until nothing is left, and checks the calls that have succeeded.
@@ -130,8 +146,8 @@ func TestInPlace_resume_and_replay_only_wake_the_record(t *testing.T) {
 	for _, c := range []struct{ name, policy, command, result string }{
 		{"resume_held", holdsForLong, "resume $Q --yes", "resumed 1"},
 		{"resume_retrying", retriesForLong, "resume $Q --yes", "resumed 1"},
-		{"replay_held", holdsForLong, "replay $Q --yes --wait=30s", "1 processed"},
-		{"replay_retrying", retriesForLong, "replay $Q --yes --wait=30s --from RETRY", "1 processed"},
+		{"replay_held", holdsForLong, "replay $Q --yes --wait=30s", "processed 1"},
+		{"replay_retrying", retriesForLong, "replay $Q --yes --wait=30s --from RETRY", "processed 1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onEachKafka(t, func(s *site) {
@@ -151,6 +167,29 @@ func TestInPlace_a_replay_reaches_a_consumer_that_starts_later(t *testing.T) {
 		k.isFixed.Store(true)
 		s.run(testenv.ExitOK, "replay $Q --yes --from "+k.retry, "replayed 1")
 		s.start(k.consume)
+		k.wantDone(firstBody, secondBody)
+	})
+}
+
+func TestInPlace_a_replay_learns_the_outcome_of_a_record_that_has_just_run(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		k := s.blockKey(holdsForLong)
+		outcomes := make(chan broker.News, 1)
+		stop, err := s.driver.Watch(s.Context(), "replay", func(n broker.News) { outcomes <- n })
+		s.must(err)
+		defer stop()
+		_, err = s.driver.Sift(s.Context(), k.hold, broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
+			k.isFixed.Store(true)
+			s.run(testenv.ExitOK, "resume $Q --yes", "resumed 1")
+			k.wantDone(firstBody, secondBody)
+			stamp := map[string]any{broker.HeaderReplayID: "replay", broker.HeaderWatched: "first"}
+			return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}, Stamp: stamp}, nil
+		})
+		s.must(err)
+		s.eventually("the replay has an outcome", func() bool { return len(outcomes) > 0 })
+		if n := <-outcomes; n.Copy != "first" || n.Fate != broker.FateDone.String() || n.Queue != s.queue {
+			s.Errorf("the outcome is %+v", n)
+		}
 		k.wantDone(firstBody, secondBody)
 	})
 }
@@ -237,7 +276,7 @@ func TestInPlace_a_plan_wakes_the_record_and_learns_its_outcome(t *testing.T) {
 		s.serve("queues: ['$Q']", 0)
 		s.run(testenv.ExitOK, "parked $Q", "the bank is down", "!can record its error")
 		k.isFixed.Store(true)
-		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait=60s", "1 processed")
+		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait=60s", "result done 1")
 		k.wantDone(firstBody, secondBody)
 	})
 }
@@ -309,11 +348,11 @@ func TestInPlace_a_plan_learns_that_the_record_has_failed_again(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(holdsForLong)
 		s.serve("queues: ['$Q']", 0)
-		out, code := s.try("replay $Q --yes --why fixed --wait=60s")
-		s.Log(out)
-		if code == testenv.ExitOK || strings.Contains(out, "1 processed") || !strings.Contains(out, "the bank is down") {
-			s.Errorf("exit code %d", code)
-		}
+		s.start("replay $Q --yes --why fixed")
+		s.eventually("the plan has the outcome", func() bool {
+			out, _ := s.try("plan show 1")
+			return strings.Contains(out, "failed and retrying 1") && strings.Contains(out, "the bank is down")
+		})
 		k.wantNoCopy()
 		s.awaitDepth(k.hold, 1)
 	})
@@ -329,7 +368,7 @@ func TestInPlace_the_note_has_no_body_and_no_error_of_a_secret(t *testing.T) {
 		}
 		s.run(testenv.ExitOK, "peek $Q --from "+k.hold, "!step", "!bank")
 		s.run(testenv.ExitIncomplete, "park $Q --yes", "$T-0@0", "!step", "!bank")
-		s.run(testenv.ExitIncomplete, "park $Q $T-0@0 --yes", "secret")
+		s.run(testenv.ExitUsage, "park $Q $T-0@0 --yes", "sensitive_keys", "holdfast resume")
 		s.records(s.parked, 0)
 		s.awaitDepth(k.hold, 1)
 	})

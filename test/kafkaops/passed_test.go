@@ -102,9 +102,9 @@ func TestPassed_a_plan_leaves_the_record_until_the_risk_is_accepted(t *testing.T
 		s.serve("queues: ['$Q']", 3)
 		s.awaitDepth(s.parked, 0)
 		s.run(testenv.ExitOK, "replay $Q --dry-run", "would replay 2", passedRefusal)
-		s.run(testenv.ExitIncomplete, "replay $Q --yes --why fixed --wait=60s", "2 processed", passedRefusal, acceptPassed)
+		s.run(testenv.ExitIncomplete, "replay $Q --yes --why fixed --wait=60s", "done 2", passedRefusal, acceptPassed)
 		v.wantReplayed(notPassed...)
-		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait=60s"+acceptPassed, "1 processed")
+		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait=60s"+acceptPassed, "done 1")
 		v.wantReplayed(allBad...)
 	})
 }

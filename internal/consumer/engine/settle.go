@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
@@ -282,33 +283,14 @@ func (j *job) emitFate() {
 	j.endSpan(ev)
 }
 
-// maxWatchedName limits the name that a replay gives to a copy, in bytes. The name comes from a header, which any
-// producer can set, and each report of an outcome repeats it.
-const maxWatchedName = 1 << 10
-
 // reportReplayOutcome reports what became of a replayed message: one that was parked, and then sent to its queue again.
-// Its headers say who wants to know: a command that waits for the result (HeaderWatched), or a failure store (a
-// database of failed messages) that collects receipts in a queue.
 func (j *job) reportReplayOutcome() {
-	if j.decision.Fate == broker.FateRelease {
-		return // it has no outcome yet, and comes again
-	}
-	headers := j.delivery.Message().Headers
-	if watched, _ := headers[broker.HeaderWatched].(string); watched != "" && len(watched) <= maxWatchedName {
-		if reporter, can := j.session.driver.(broker.OutcomeReporter); can {
-			replay, _ := headers[broker.HeaderReplayID].(string)
-			reporter.ReportOutcome(replay, j.replayOutcome(watched))
-		}
-	}
-	if receiptQueue, replay, wanted := broker.WantsReceipt(headers); wanted {
-		if sender, can := j.session.driver.(broker.ReceiptSender); can {
-			sender.SendReceipt(receiptQueue, j.replayOutcome(replay))
-		}
+	if j.decision.Fate != broker.FateRelease { // otherwise it has no outcome yet, and comes again
+		optional.ReportReplayOutcome(j.session.driver, j.delivery.Message().Headers, j.replayOutcome)
 	}
 }
 
-// replayOutcome describes the outcome. name is what the receiver knows this copy by: a command by its HeaderWatched,
-// and a failure store by its replay id.
+// replayOutcome describes the outcome. name is what the receiver knows this copy by.
 func (j *job) replayOutcome(name string) broker.News {
 	news := broker.News{
 		Copy: name, Queue: j.session.consumer.cfg.Queue, Fate: j.decision.Fate.String(), Reason: j.decision.Reason,

@@ -224,9 +224,9 @@ func (p Parker) findAndCheck(ctx context.Context, req Request, willMove bool) (R
 	risks, err := p.Checker.CheckPark(ctx, search.Queue, report.To, found)
 	for _, risk := range risks {
 		if risk.Level == queues.Refuse {
-			report.refuse(risk.Code.Refusef("%s", describeRisk(risk)))
+			report.refuse(risk.Code.Refusef("%s", describeRisk(risk, found.InPlace)))
 		} else if risk.Level > queues.Info {
-			report.Warnings = append(report.Warnings, describeRisk(risk))
+			report.Warnings = append(report.Warnings, describeRisk(risk, found.InPlace))
 		}
 	}
 	return report, found, err

@@ -136,7 +136,10 @@ func (p Parker) describe(m queues.Suspect) Suspect {
 }
 
 // describeRisk words a risk of parking. The usual texts of two risks speak of a replay, so it replaces those.
-func describeRisk(r queues.Risk) string {
+func describeRisk(r queues.Risk, waitsInPlace bool) string {
+	if r.Code == queues.Secret && waitsInPlace {
+		return "it matches sensitive_keys, so Holdfast keeps no copy of it. To free its key, let the handler answer done or discard, and run holdfast resume"
+	}
 	if r.Code == queues.Secret {
 		return "it matches sensitive_keys, so Holdfast keeps no copy of it: remove it with the broker's own tool"
 	}

@@ -35,6 +35,9 @@ const (
 
 	// headerAlone stores [broker.Settlement].FailedAlone.
 	headerAlone = envelopePrefix + "alone"
+
+	// headerKept marks a record that waits in the consumer, for a key that only the consumer knows.
+	headerKept = envelopePrefix + "kept"
 )
 
 type noteKind string
@@ -106,7 +109,8 @@ func (n note) failure(queue string, now time.Time) (f *failure, due time.Time) {
 	_, due = dueTime(n.raw, now)
 	_, mayRunEarly := lastHeader(n.raw.Headers, headerEarly)
 	_, failedAlone := lastHeader(n.raw.Headers, headerAlone)
-	return &failure{capture: c, mayRunEarly: mayRunEarly, failedAlone: failedAlone, isHeld: n.kind == noteHold, stamp: n.stamp()}, due
+	_, isKept := lastHeader(n.raw.Headers, headerKept)
+	return &failure{capture: c, mayRunEarly: mayRunEarly, failedAlone: failedAlone, isKept: isKept, isHeld: n.kind == noteHold, stamp: n.stamp()}, due
 }
 
 func (n note) isRequest() bool { return n.kind == noteWake || n.kind == notePark }
@@ -169,6 +173,9 @@ func (s *session) noteOf(raw *kgo.Record, f *failure, due time.Time) *kgo.Record
 	out.Headers = record{headers: out.Headers}.withStamp(f).withCapture(f.capture).headers
 	if f.failedAlone {
 		out.Headers = appendHeader(out.Headers, headerAlone, "true")
+	}
+	if f.isKept {
+		out.Headers = appendHeader(out.Headers, headerKept, "true")
 	}
 	if f.mayRunEarly {
 		out.Headers = appendHeader(out.Headers, headerEarly, "true")

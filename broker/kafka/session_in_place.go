@@ -22,6 +22,7 @@ type failure struct {
 
 	mayRunEarly bool // see session_early.go
 	failedAlone bool // see [broker.Settlement]
+	isKept      bool // see [entry.waitsInConsumer]
 }
 
 // keepsPlace reports whether the record waits in place if it fails.
@@ -59,7 +60,7 @@ func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 }
 
 func (d *delivery) newFailure(set broker.Settlement) *failure {
-	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold}
+	f := &failure{capture: new(*set.Capture), isHeld: set.Fate == broker.FateHold, isKept: d.entry.key == ""}
 	f.mayRunEarly, f.failedAlone = f.isHeld && set.MayRunEarly, set.FailedAlone
 	if d.failure != nil {
 		f.stamp = d.failure.stamp

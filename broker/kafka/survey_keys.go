@@ -24,10 +24,11 @@ const (
 
 // blockedKeys describes the failed records that wait in place in one partition, and what waits behind them.
 type blockedKeys struct {
-	failed   map[int64]bool  // by offset; false if the record is overdue
-	hashes   map[uint64]bool // of the keys of those that are not
-	first    int64           // the lowest offset of those
-	retrying int             // how many of the failed records are being tried now
+	failed    map[int64]bool  // by offset; false if the record is overdue
+	hashes    map[uint64]bool // of the keys of those that are not
+	first     int64           // the lowest offset of those
+	firstKept int64           // the same for those that wait in a member, whose keys only that member knows
+	delivered int             // how many of the failed records, and of those behind them, are with a member
 
 	behind int64 // the records that wait for a failed one
 	end    int64 // the offsets from the ledger's end up to this one have only such records
@@ -98,25 +99,30 @@ func (k *keyBacklog) totals() (failed, behind, unsettled int64) {
 	for _, keys := range k.blocked {
 		failed += int64(len(keys.failed))
 		behind += keys.behind
-		unsettled -= int64(keys.retrying)
+		unsettled -= int64(keys.delivered)
 	}
 	return failed, behind, unsettled
 }
 
 // newBlockedKeys picks the failed records of p.
 func newBlockedKeys(p *partitionLog, failed []waitingInPlace, hasMembers bool, now time.Time) blockedKeys {
-	keys := blockedKeys{failed: map[int64]bool{}, hashes: map[uint64]bool{}, first: p.ledger.next}
+	keys := blockedKeys{failed: map[int64]bool{}, hashes: map[uint64]bool{}, first: p.ledger.next, firstKept: p.ledger.next}
 	for _, w := range failed {
 		o, isOpen := p.ledger.find(w.offset)
 		if w.partitionID != (partitionID{p.topic, p.partition}) || !isOpen {
 			continue
 		}
-		isRunning := hasMembers && o.deliveries > 0
-		if isRunning {
-			keys.retrying++
+		isDelivered := hasMembers && o.deliveries > 0
+		if isDelivered {
+			keys.delivered++
 		}
+		isRunning := isDelivered && !w.isKept
 		inTime := isRunning || now.Sub(w.due) < overdueAfter
-		if keys.failed[w.offset] = inTime; inTime {
+		keys.failed[w.offset] = inTime
+		switch {
+		case inTime && w.isKept && isDelivered:
+			keys.firstKept = min(keys.firstKept, w.offset)
+		case inTime && !w.isKept:
 			keys.hashes[keyHash(keyBytes(w.capture.Origin.Key))] = true
 			keys.first = min(keys.first, w.offset)
 		}
@@ -125,10 +131,16 @@ func newBlockedKeys(p *partitionLog, failed []waitingInPlace, hasMembers bool, n
 }
 
 // isBehind reports whether an open record waits for a failed one. The ledger does not have its key. But an owner passes
-// over a record only because of its key, so this is wrong only about a slow key beside a failed one.
+// over a record only because of its key, so this is wrong only about a slow key beside a failed one. Behind a record that
+// waits in a member, the others wait there too, and cannot be told from the few that are running.
 func (keys *blockedKeys) isBehind(o openRecord) bool {
-	_, hasFailed := keys.failed[o.offset]
-	return len(keys.hashes) > 0 && !hasFailed && o.deliveries == 0 && o.offset > keys.first
+	switch _, hasFailed := keys.failed[o.offset]; {
+	case hasFailed || len(keys.failed) == 0:
+		return false
+	case o.deliveries > 0:
+		return o.offset > keys.firstKept
+	}
+	return o.offset > keys.first
 }
 
 // passLedger counts the records that the ledger has behind a blocked key, and takes their tails out of p. It returns
@@ -138,6 +150,7 @@ func (keys *blockedKeys) passLedger(p *partitionLog) (used int) {
 	for _, o := range p.ledger.open {
 		if keys.isBehind(o) {
 			keys.behind++
+			keys.delivered += min(o.deliveries, 1)
 		}
 		if keys.failed[o.offset] || keys.isBehind(o) {
 			taken.open = append(taken.open, o)

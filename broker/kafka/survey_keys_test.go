@@ -21,11 +21,14 @@ func TestBlockedKeys_excuse_only_what_waits_for_a_failed_record(t *testing.T) {
 		due        time.Time
 		deliveries int
 		hasMembers bool
+		isKept     bool
 		behind     int64
 	}{
 		"it waits":                       {due: now.Add(time.Hour), hasMembers: true, behind: 502},
 		"it waits through a deploy":      {due: now.Add(time.Hour), behind: 502},
 		"it is being tried":              {due: now.Add(-time.Hour), deliveries: 1, hasMembers: true, behind: 502},
+		"it waits in the consumer":       {due: now.Add(time.Hour), deliveries: 1, hasMembers: true, isKept: true, behind: 1},
+		"it is overdue in the consumer":  {due: now.Add(-time.Hour), deliveries: 1, hasMembers: true, isKept: true},
 		"nobody tries it":                {due: now.Add(-time.Hour), hasMembers: true},
 		"its consumer died while trying": {due: now.Add(-time.Hour), deliveries: 1},
 	} {
@@ -35,7 +38,9 @@ func TestBlockedKeys_excuse_only_what_waits_for_a_failed_record(t *testing.T) {
 			tails: []keyTail{{keyHash([]byte(binaryKey)), 13, 500}, {keyHash([]byte("slow")), 20, 70}},
 		}}
 		p.topic, p.kind = "orders", appTopic
-		keys := newBlockedKeys(p, []waitingInPlace{failedAt(10, binaryKey, c.due)}, c.hasMembers, now)
+		failed := failedAt(10, binaryKey, c.due)
+		failed.isKept = c.isKept
+		keys := newBlockedKeys(p, []waitingInPlace{failed}, c.hasMembers, now)
 		keys.passLedger(p)
 		if left := p.ledger.countInTails(); keys.behind != c.behind || left+keys.behind < 570 || left < 70 {
 			t.Errorf("%s: %d are behind the key, and %d in other tails", name, keys.behind, left)

@@ -95,7 +95,7 @@ func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) optional.
 		}
 	}
 	keys := q.of(p)
-	out.Backlog -= int64(keys.retrying)
+	out.Backlog -= int64(keys.delivered)
 	out.BehindKey, out.IsFull = keys.behind, keys.isFull
 	out.Deleted = max(p.from-l.lowest(), 0)
 	out.Offset = optional.Counted(q.unfinished(p).skipGone(p.from))

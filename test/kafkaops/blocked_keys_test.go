@@ -34,8 +34,13 @@ func (s *site) produceKeys(rounds int, keys ...string) {
 
 // consumeKeys starts a consumer whose handler does what a record's key begins with.
 func (s *site) consumeKeys(backoff time.Duration) (c *holdfast.Consumer, stop func()) {
+	return s.consumeKeysBy(nil, backoff)
+}
+
+func (s *site) consumeKeysBy(orderBy func(*holdfast.Message) string, backoff time.Duration) (c *holdfast.Consumer, stop func()) {
 	c, err := holdfast.NewConsumer(s.open(s.url), holdfast.ConsumerConfig{
-		Queue: s.queue, Observer: holdfast.Observers(), Policy: holdfast.Policy{Ladder: []time.Duration{backoff}, Hold: time.Hour},
+		OrderBy: orderBy,
+		Queue:   s.queue, Observer: holdfast.Observers(), Policy: holdfast.Policy{Ladder: []time.Duration{backoff}, Hold: time.Hour},
 		Handler: func(ctx context.Context, m *holdfast.Message) error {
 			switch what, _, _ := strings.Cut(string(m.Body), "-"); what {
 			case "fail":
@@ -96,6 +101,17 @@ func TestBlockedKey_is_no_backlog_and_no_stuck_partition(t *testing.T) {
 		stop()
 		s.produceKeys(4, "good")
 		s.run(testenv.ExitOK, "queue $Q", "2 retrying, 4 waiting, 2,006 behind a blocked key", "HF130")
+	})
+}
+
+func TestBlockedKey_of_OrderBy_is_no_stuck_partition(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produceKeys(5, "fail-anna", "good")
+		_, stop := s.consumeKeysBy(func(m *holdfast.Message) string { return string(m.Body) }, time.Hour)
+		s.awaitCounts(1, 4, 0)
+		s.run(testenv.ExitOK, "queue $Q", "1 retrying, 0 waiting, 4 behind a blocked key", "!HF135")
+		stop()
+		s.run(testenv.ExitOK, "queue $Q", "1 retrying, 4 waiting", "HF130")
 	})
 }
 

@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
@@ -46,6 +47,9 @@ func findStuck(f *Facts) (found []Finding) {
 			remedy = "Nothing, if some messages take that long. Otherwise: " + remedy
 		}
 		remedies := []string{remedy}
+		if q.isBlockedByHoldfast() {
+			remedies = append(remedies, blockedByKeysAdvice)
+		}
 		if q.now.Unacked > 0 {
 			remedies = append(remedies, consumerTimeoutAdvice)
 		}
@@ -59,6 +63,17 @@ func findStuck(f *Facts) (found []Finding) {
 		})
 	}
 	return found
+}
+
+const blockedByKeysAdvice = "But a restart does not help if the consumer's health says blocked_by_keys: " +
+	"then messages that wait for their key fill its prefetch, and its log says more."
+
+// isBlockedByHoldfast reports whether one of the blocking clients has the default name of Holdfast's connections.
+func (q queueDelta) isBlockedByHoldfast() bool {
+	return slices.ContainsFunc(q.consumerChannels(q.now), func(ch consumerChannel) bool {
+		conn := q.connectionOf(ch.now)
+		return conn != nil && strings.HasPrefix(conn.ClientName, "holdfast ") && q.mayBeBlockedBy(ch)
+	})
 }
 
 // blockingClients describes the clients that may be blocking a stalled queue.

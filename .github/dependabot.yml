@@ -12,7 +12,7 @@ updates:
         patterns: ["*"]
         update-types: [minor, patch]
   - package-ecosystem: github-actions
-    directories: [/, /.github/actions/debian]
+    directories: [/, /.github/actions/debian, /.github/actions/languages]
     schedule:
       interval: monthly
     cooldown:

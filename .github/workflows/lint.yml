@@ -21,4 +21,5 @@ jobs:
         with:
           go-version: "1.27"
           check-latest: true
+      - uses: ./.github/actions/languages
       - run: make --keep-going check

@@ -18,6 +18,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: ./.github/actions/languages
       - run: make site
       - uses: actions/upload-pages-artifact@v4
         with:

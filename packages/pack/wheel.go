@@ -21,7 +21,7 @@ Version: %s
 Summary: Message handlers with retries, holds and parking
 License: Apache-2.0
 Project-URL: Documentation, https://` + module + `/blob/main/docs/consume/python.md
-Requires-Python: >=3.10
+Requires-Python: >=3.15
 `
 
 var preRelease = regexp.MustCompile(`^(alpha|beta|rc|dev)\.?(\d*)$`)

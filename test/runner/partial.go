@@ -23,9 +23,9 @@ var prerequisites = map[string]string{
 	"mariadb": debianAsRoot, "chromium": debianAsRoot, "prometheus": debianAsRoot, "pgbouncer": debianAsRoot,
 	"symfony": debianAsRoot, "wine": debianAsRoot, "a small disk": "the right to mount, as root or in a user namespace",
 
-	"kafka3": "Java 17 with Maven", "kafka4": "Java 17 with Maven", "rocketmq": "Java 17 with Maven", "elasticmq": "Java 17 with Maven",
-	"node": "Node.js with npm", "axe-core": "Node.js with npm", "python3": "Python with venv", "moto": "Python with venv",
-	"packages": "Node.js with npm, and Python with venv", "libraries": "Node.js, Python and Java, with npm, venv and Maven",
+	"kafka3": "Java 25 with Maven", "kafka4": "Java 25 with Maven", "rocketmq": "Java 25 with Maven", "elasticmq": "Java 25 with Maven",
+	"node": "Node.js 26 with npm", "axe-core": "Node.js 26 with npm", "python3": "Python 3.15 with venv", "moto": "Python 3.15 with venv",
+	"packages": "Node.js 26 with npm, and Python 3.15 with venv", "libraries": "Node.js 26, Python 3.15 and Java 25, with npm, venv and Maven",
 	"nats2.9": "Go's module proxy", "nats2.10": "Go's module proxy", "race detector": "a C compiler", "git": "Git", "root": "root",
 }
 

@@ -12,15 +12,6 @@ runs:
         go-version: "1.27"
         check-latest: true
         cache: ${{ inputs.cache }}
-    - uses: actions/setup-node@v6
-      with:
-        node-version: "22"
-        package-manager-cache: false
-    - uses: mamba-org/setup-micromamba@v2
-      with:
-        init-shell: none
+    - uses: ./.github/actions/languages
     - shell: bash
-      run: |
-        git config --global --add safe.directory "$GITHUB_WORKSPACE"
-        apt-get update -qq
-        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends default-jdk-headless maven python3-venv
+      run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -1,6 +1,6 @@
 """A whole service: FastAPI takes an order, a handler bills it once, and mail follows through the outbox.
 
-    pip install fastapi uvicorn httpx 'sqlalchemy[asyncio]' asyncpg    # and holdfast-mq, on Python 3.11 or later
+    pip install fastapi uvicorn httpx 'sqlalchemy[asyncio]' asyncpg    # and holdfast-mq
     export HOLDFAST_BROKER=embedded:data DATABASE_URL=postgres://…
     holdfast migrate && python -m shop.database
     uvicorn shop.web:api --reload

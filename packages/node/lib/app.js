@@ -369,10 +369,9 @@ class App {
 
 /** @returns {Consumer} a stand-in that is ready at once, never broken, and exits with 0 when it is stopped */
 function consumerWithoutBinary() {
-  let stop = () => {};
-  /** @type {Promise<number>} */
-  const exited = new Promise((resolve) => (stop = () => resolve(0)));
-  return { ready: Promise.resolve(), broken: new Promise(() => {}), exited, stop, finishHooks: async () => {} };
+  /** @type {PromiseWithResolvers<number>} */
+  const { promise: exited, resolve } = Promise.withResolvers();
+  return { ready: Promise.resolve(), broken: new Promise(() => {}), exited, stop: () => resolve(0), finishHooks: async () => {} };
 }
 
 module.exports = { App };

@@ -1,8 +1,6 @@
 "use strict";
 // The errors with which a handler decides what becomes of a message. index.d.ts says what each one does.
 
-const { types } = require("./builtins");
-
 /** @import { Result } from "../index" */
 
 class Verdict extends Error {
@@ -30,7 +28,7 @@ const words = [[Outage, "outage"], [Busy, "busy"], [Hold, "hold"], [Retry, "retr
 
 /** @type {(value: unknown) => value is Error} */
 function isError(value) {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }
 
 /**

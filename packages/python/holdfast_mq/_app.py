@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Unpack
 
 from ._binary import Command
 from ._handler import Decoder
@@ -42,15 +42,6 @@ from ._text import as_text
 from ._threads import Threads
 from ._verdicts import Result
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-# These let each decorator return the type that it was given: a handler, a hook, middleware, or a hook for on_parked.
-F = TypeVar("F", bound=Callable[..., Any])
-H = TypeVar("H", bound=Hook)
-M = TypeVar("M", bound=Callable[[Any], Any])
-P = TypeVar("P", bound=Callable[[Parked], Any])
-
 
 class App:
     """Consumes and publishes messages.
@@ -61,7 +52,7 @@ class App:
     URL. With a store, the app publishes that outbox while it runs, unless the store's relay is False.
     """
 
-    def __init__(self, broker: str | None = None, *, store: str | StoreSettings | None = None, **flags: "Unpack[AppSettings]") -> None:
+    def __init__(self, broker: str | None = None, *, store: str | StoreSettings | None = None, **flags: Unpack[AppSettings]) -> None:
         self._command = Command(broker, flags)
         self._store: StoreSettings | None = {"url": store} if isinstance(store, str) else store
         self._queues: dict[str, Queue] = {}
@@ -75,7 +66,7 @@ class App:
         if flags.get("log") == "json":
             default_to_json()
 
-    def handler(self, queue: str, *, type: str | None = None, decoder: Decoder | None = None, **settings: "Unpack[QueueSettings]") -> Callable[[F], F]:
+    def handler[F: Callable[..., Any]](self, queue: str, *, type: str | None = None, decoder: Decoder | None = None, **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
         """Registers a function (body) or (body, message), for one type of message or for all others.
 
         decoder makes the body from bytes. settings are those of the whole queue, such as concurrency.
@@ -93,7 +84,7 @@ class App:
 
         return register
 
-    def use(self, middleware: M) -> M:
+    def use[M: Callable[[Any], Any]](self, middleware: M) -> M:
         """Adds middleware: a function (message) that runs around each call of a handler.
 
         It yields once, or returns a context manager. The first one added is the outermost. It can replace an error,
@@ -102,7 +93,7 @@ class App:
         self._hooks.middleware.append(Middleware(middleware))
         return middleware
 
-    def health_check(self, check: H) -> H:
+    def health_check[H: Hook](self, check: H) -> H:
         """Adds a check. While it raises or returns False, messages wait and spend no attempts.
 
         An async check is cancelled after 30 seconds.
@@ -111,7 +102,7 @@ class App:
         self._hooks.health_checks.append(check)
         return check
 
-    def on_parked(self, hook: P) -> P:
+    def on_parked[P: Callable[[Parked], Any]](self, hook: P) -> P:
         """Runs hook for each parked message, and a stop waits for that. Its failure is logged, and it is not tried
         again. A crash can lose the call, but not the message.
         """
@@ -119,22 +110,22 @@ class App:
         self._hooks.on_parked.append(hook)
         return hook
 
-    def on_start(self, hook: H) -> H:
+    def on_start[H: Hook](self, hook: H) -> H:
         """Runs hook before the first message. If it fails, the app does not start."""
         self._hooks.on_start.append(hook)
         return hook
 
-    def on_stop(self, hook: H) -> H:
+    def on_stop[H: Hook](self, hook: H) -> H:
         """Runs hook after the last message. The last one registered runs first."""
         self._hooks.on_stop.append(hook)
         return hook
 
-    def after_message(self, hook: H) -> H:
+    def after_message[H: Hook](self, hook: H) -> H:
         """Runs hook after each call of a handler or a health check, however that has ended. Its failure is logged, and changes no verdict."""
         self._hooks.after_message.append(hook)
         return hook
 
-    async def publish(self, body: object, *, timeout: float | timedelta = 10, **options: "Unpack[PublishOptions]") -> str:
+    async def publish(self, body: object, *, timeout: float | timedelta = 10, **options: Unpack[PublishOptions]) -> str:
         """Sends body now, and returns its id once the broker has confirmed it. Otherwise it raises PublishError.
 
         options are those of Message.publish, and timeout is in seconds. The app need not be running.
@@ -150,7 +141,7 @@ class App:
         answer = await request.ask(self._sender(blocking=False).submit, seconds + ANSWER_MARGIN_SECONDS)
         return confirmed_id(publication, answer)
 
-    def publish_blocking(self, body: object, *, timeout: float | timedelta = 10, **options: "Unpack[PublishOptions]") -> str:
+    def publish_blocking(self, body: object, *, timeout: float | timedelta = 10, **options: Unpack[PublishOptions]) -> str:
         """Like publish, for code that is not async. Any thread may call it, also after a fork."""
         seconds = timeout_seconds(timeout)
         publication = publication_with_id(body, options)

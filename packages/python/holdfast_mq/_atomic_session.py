@@ -8,7 +8,7 @@ mechanism.
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from ._outer_transaction import OuterTransaction, run_async
 
@@ -17,16 +17,14 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
     from sqlalchemy.orm import Session
 
-S = TypeVar("S")
-
 
 @overload
-def atomic_session(source: Callable[[], S]) -> "AtomicSession[S]": ...
+def atomic_session[S](source: Callable[[], S]) -> AtomicSession[S]: ...
 @overload
-def atomic_session(source: "Engine") -> "AtomicSession[Session]": ...
+def atomic_session(source: Engine) -> AtomicSession[Session]: ...
 @overload
-def atomic_session(source: "AsyncEngine") -> "AtomicSession[AsyncSession]": ...  # type: ignore[overload-cannot-match, unused-ignore]  # without SQLAlchemy, both are Any
-def atomic_session(source: Any) -> "AtomicSession[Any]":
+def atomic_session(source: AsyncEngine) -> AtomicSession[AsyncSession]: ...  # type: ignore[overload-cannot-match, unused-ignore]  # without SQLAlchemy, both are Any
+def atomic_session(source: Any) -> AtomicSession[Any]:
     """Gives a new session of SQLAlchemy 2, for with or async with. All its work commits when the block ends, and none if the block raises.
 
     source is an engine, a sessionmaker or a scoped_session, or their async kind.
@@ -35,7 +33,7 @@ def atomic_session(source: Any) -> "AtomicSession[Any]":
     return AtomicSession(source)
 
 
-class AtomicSession(Generic[S]):
+class AtomicSession[S]:
     """The context manager that atomic_session returns. It can be entered only once."""
 
     _outer: OuterTransaction

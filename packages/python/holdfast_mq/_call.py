@@ -72,7 +72,7 @@ class Call:
             await self._run_after_message_hooks()
         return results
 
-    def interrupt(self, task: "asyncio.Task[None]") -> TimeoutError:
+    def interrupt(self, task: asyncio.Task[None]) -> TimeoutError:
         """Marks the call as timed out, and returns an error whose traceback shows where the handler is.
 
         It cancels task, which runs the call, unless the handler is in a thread. A thread cannot be cancelled, and may

@@ -62,7 +62,7 @@ def watched(connection: Any) -> Transaction | None:
     return Transaction(transaction, lambda: watcher.transaction is transaction and outermost in blocks)
 
 
-def _watcher_of(connection: Any) -> "_Watcher":
+def _watcher_of(connection: Any) -> _Watcher:
     """Returns the connection's watcher, and installs one if there is none."""
     # django.db.connection is a proxy. One of its bound methods leads to the real connection.
     connection = connection.on_commit.__self__
@@ -81,7 +81,7 @@ def _watcher_of(connection: Any) -> "_Watcher":
     return watcher
 
 
-def _find_watcher(connection: Any) -> "_Watcher | None":
+def _find_watcher(connection: Any) -> _Watcher | None:
     return next((wrapper for wrapper in connection.execute_wrappers if isinstance(wrapper, _Watcher)), None)
 
 

@@ -14,16 +14,9 @@ _PACKAGE = os.path.dirname(__file__)
 _CALLERS = {os.path.join(_PACKAGE, name) for name in ("_call.py", "_hooks.py")}
 
 
-def is_group(error: BaseException) -> bool:
-    """Reports whether error is an exception group. It compares names, because Python 3.10 has that class only from a
-    library.
-    """
-    return any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__)
-
-
-def members(error: Any) -> list[BaseException]:
+def members(error: BaseException) -> list[BaseException]:
     """Returns the innermost members of a group, or else the error itself."""
-    if not is_group(error):
+    if not isinstance(error, BaseExceptionGroup):
         return [error]
     return [member for inner in error.exceptions for member in members(inner)]
 

@@ -72,11 +72,10 @@ class HealthChecks:
 
 
 async def _within_limit(outcome: Awaitable[Any]) -> Any:
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + _CHECK_SECONDS
     try:
-        return await asyncio.wait_for(outcome, _CHECK_SECONDS)
-    except asyncio.TimeoutError:  # noqa: UP041 - in Python 3.10, it differs from the built-in TimeoutError
-        if loop.time() >= deadline:  # a timeout before the deadline was raised by the check itself
+        async with asyncio.timeout(_CHECK_SECONDS) as limit:
+            return await outcome
+    except TimeoutError:
+        if limit.expired():  # otherwise the check itself has raised it
             raise TimeoutError(f"the health check has not ended within {_CHECK_SECONDS} s") from None
         raise

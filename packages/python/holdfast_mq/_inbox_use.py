@@ -30,14 +30,14 @@ class InboxUse:
         self.has_published = False  # with app.publish
         self.has_raised = False  # so all messages of the call have failed together
 
-    def add(self, record: "Record") -> None:
+    def add(self, record: Record) -> None:
         self._answers[record.message].append(record)
 
-    def has_open_record(self, message: "Message") -> bool:
+    def has_open_record(self, message: Message) -> bool:
         """Reports whether a record that may be the message's waits for its commit."""
         return any(record.is_open() for record in self._answers_for(message))
 
-    def reports(self, messages: "Sequence[Message]") -> list[dict[str, bool]]:
+    def reports(self, messages: Sequence[Message]) -> list[dict[str, bool]]:
         """Returns the field "inbox" of each message's verdict: see docs/consume/workers.md."""
         if not self._answers:
             return [{} for _ in messages]
@@ -49,7 +49,7 @@ class InboxUse:
         shared = {identity for identity, each in owners.items() if len(each) > 1}
         return [self._report(message, shared) for message in messages]
 
-    def _report(self, message: "Message", shared: set[int]) -> dict[str, bool]:
+    def _report(self, message: Message, shared: set[int]) -> dict[str, bool]:
         answers = [record for record in self._answers_for(message) if not record.done_at_commit]
         standing = [record for record in answers if record.is_new and not record.is_rolled_back()]
         facts = {
@@ -62,5 +62,5 @@ class InboxUse:
         }
         return {name: True for name, holds in facts.items() if holds} if answers else {}
 
-    def _answers_for(self, message: "Message") -> "list[Record]":
+    def _answers_for(self, message: Message) -> list[Record]:
         return [*self._answers.get(message, ()), *self._answers.get(None, ())]

@@ -2,15 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from ._body import encode
 from ._settings import Declaration
 from ._text import as_key, as_text, is_binary_key
 from ._trace import with_trace
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -91,7 +88,7 @@ class Message:
         content_type: str = "",
         mandatory: bool = True,
         declare: bool = False,
-        **declaration: "Unpack[Declaration]",
+        **declaration: Unpack[Declaration],
     ) -> None:
         """Sends body if the handler succeeds. The broker confirms it before this message is acknowledged.
 
@@ -156,7 +153,7 @@ def new_publication(
     content_type: str = "",
     mandatory: bool = True,
     declare: bool = False,
-    **declaration: "Unpack[Declaration]",
+    **declaration: Unpack[Declaration],
 ) -> Publication:
     """Checks the options of publish, encodes the body, and adds the current trace to the headers."""
     if bool(exchange) == bool(queue):

@@ -9,16 +9,14 @@ commits or rolls back its session on the way.
 from collections.abc import Callable, Hashable
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _clients, _sqlalchemy
 from ._commits import Write
 from ._inbox_use import Transaction
 from ._records import records_of
 
-T = TypeVar("T")
-
-_open_by_connection: dict[Any, "OuterTransaction"] = {}
+_open_by_connection: dict[Any, OuterTransaction] = {}
 
 
 @dataclass
@@ -158,7 +156,7 @@ def outer_transaction_of(transaction: Any) -> OuterTransaction | None:
     return _open_by_connection.get(getattr(bind, "sync_connection", bind))  # the plain one behind an async connection
 
 
-async def run_async(work: Callable[[], T]) -> T:
+async def run_async[T](work: Callable[[], T]) -> T:
     """Lets plain calls use an async driver, as all of SQLAlchemy's async classes do."""
     from sqlalchemy.util import greenlet_spawn
 

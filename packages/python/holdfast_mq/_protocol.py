@@ -12,7 +12,7 @@ from dataclasses import fields
 from datetime import timedelta
 from typing import Any
 
-from ._errors import MAX_CAUSES, error_text, is_group, program_traceback, traceback_text
+from ._errors import MAX_CAUSES, error_text, program_traceback, traceback_text
 from ._http import http_answer
 from ._message import Message, Parked, Publication
 from ._settings import StoreSettings
@@ -108,7 +108,7 @@ def _failure(error: BaseException) -> dict[str, Any]:
     if isinstance(error, Verdict) and error.__cause__ is not None and not error_text(error):
         error = error.__cause__
     data["exception"] = _exception(error, MAX_CAUSES)
-    if is_group(error):  # a chain of causes cannot show the members of an exception group, so they go as text
+    if isinstance(error, BaseExceptionGroup):  # a chain of causes cannot show the members of an exception group, so they go as text
         data["error"] = traceback_text(error)
     return data
 

@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 
 from ._commits import Write
 
-_by_connection: "WeakKeyDictionary[Any, Records]" = WeakKeyDictionary()
+_by_connection: WeakKeyDictionary[Any, Records] = WeakKeyDictionary()
 
 
 class Records:

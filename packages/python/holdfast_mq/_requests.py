@@ -31,7 +31,7 @@ class Request:
         self.id = str(next(_numbers))
         self.line = json.dumps({kind: self.id, **fields}).encode()
 
-    async def ask(self, submit: Callable[["Request"], None], seconds: float) -> Answer:
+    async def ask(self, submit: Callable[[Request], None], seconds: float) -> Answer:
         """Submits the request, and returns its answer, or an error after that many seconds."""
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[Answer] = loop.create_future()
@@ -49,7 +49,7 @@ class Request:
         finally:
             timer.cancel()
 
-    def ask_blocking(self, submit: Callable[["Request"], None], seconds: float) -> Answer:
+    def ask_blocking(self, submit: Callable[[Request], None], seconds: float) -> Answer:
         answers: queue.SimpleQueue[Answer] = queue.SimpleQueue()
         self.deliver = answers.put
         submit(self)

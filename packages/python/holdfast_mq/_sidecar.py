@@ -180,12 +180,12 @@ class Sidecar:
         await self._parked_reports.finish(_HOOK_SECONDS if self.broken.done() else None)
 
 
-def _complete(event: "asyncio.Future[None]") -> None:
+def _complete(event: asyncio.Future[None]) -> None:
     if not event.done():
         event.set_result(None)
 
 
-async def _cancel_all(tasks: "list[asyncio.Task[None]]") -> None:
+async def _cancel_all(tasks: list[asyncio.Task[None]]) -> None:
     for task in tasks:
         task.cancel()
     if tasks:

@@ -9,7 +9,7 @@ program, so each write is also registered with _django.py or _sqlalchemy.py, whi
 import json
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict, Unpack
 from uuid import UUID
 
 from . import _clients, _django, _mysql, _sqlalchemy
@@ -23,9 +23,6 @@ from ._places import place_of
 from ._text import BYTES, as_key, as_text, is_binary_key
 from ._trace import with_trace
 from ._verdicts import Park
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 _TIME_OPTIONS = ("not_before", "expires_at")  # the OutboxOptions that are times
 
@@ -94,7 +91,7 @@ async def once_async(transaction: Any, consumer: str, message: Message | str | b
     return record.report(watched)
 
 
-def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: "Unpack[OutboxOptions]") -> str:
+def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: Unpack[OutboxOptions]) -> str:
     """Adds a message for the relay, and returns its id.
 
     destination is an exchange or a topic, and key the routing key. options are the named arguments of the SQL
@@ -108,7 +105,7 @@ def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *,
     return message_id
 
 
-async def add_to_outbox_async(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: "Unpack[OutboxOptions]") -> str:
+async def add_to_outbox_async(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: Unpack[OutboxOptions]) -> str:
     """Like add_to_outbox, for asyncpg and the async classes of SQLAlchemy and psycopg."""
     mysql = await _clients.is_mysql_async(transaction)
     statement = _add_statement(mysql, schema, destination, key, body, options)

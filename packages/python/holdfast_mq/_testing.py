@@ -47,7 +47,7 @@ class HandlerTest:
     hooks: Hooks
     message: Message
 
-    async def run(self, offload: Callable[[Callable[[], Any]], "asyncio.Future[Any]"] | None = None) -> Result:
+    async def run(self, offload: Callable[[Callable[[], Any]], asyncio.Future[Any]] | None = None) -> Result:
         """Returns the message's outcome, with all that was published. offload replaces the threads for a plain handler
         and plain hooks.
         """
@@ -75,7 +75,7 @@ class HandlerTest:
         loop = _loop_of_thread()
         handed_over: asyncio.Future[tuple[Callable[[], Any], asyncio.Future[Any]]] = loop.create_future()
 
-        def offload(function: Callable[[], Any]) -> "asyncio.Future[Any]":
+        def offload(function: Callable[[], Any]) -> asyncio.Future[Any]:
             returned = loop.create_future()
             handed_over.set_result((partial(contextvars.copy_context().run, function), returned))
             return returned

@@ -6,9 +6,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class Threads:
@@ -20,7 +18,7 @@ class Threads:
         self._work: SimpleQueue[tuple[Callable[[], Any], Future[Any]]] = SimpleQueue()
         self._idle = threading.Semaphore(0)  # counts the threads that wait for work
 
-    async def run(self, function: Callable[[], T]) -> T:
+    async def run[T](self, function: Callable[[], T]) -> T:
         if not self._idle.acquire(blocking=False):
             threading.Thread(target=self._serve, name="holdfast-handler", daemon=True).start()
         future: Future[T] = Future()
@@ -33,7 +31,7 @@ class Threads:
         while True:
             self._call(*self._work.get())
 
-    def _call(self, function: Callable[[], T], future: Future[T]) -> None:
+    def _call[T](self, function: Callable[[], T], future: Future[T]) -> None:
         try:
             value = function()
         except BaseException as error:  # noqa: BLE001 - run raises it

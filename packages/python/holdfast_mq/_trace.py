@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from ._message import Message
 
 
-def continue_trace(messages: Sequence["Message"]) -> AbstractContextManager[None]:
+def continue_trace(messages: Sequence[Message]) -> AbstractContextManager[None]:
     """Makes the message's trace the current one. A batch has no single trace, and gets none.
 
     The headers are passed too, for other propagators than W3C's, such as B3.

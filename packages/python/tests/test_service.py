@@ -1,7 +1,6 @@
 """What a whole service uses: middleware, types of message, recording and the log. These need the binary, but no broker and no library."""
 
 import asyncio
-import builtins
 import contextlib
 import contextvars
 import dataclasses
@@ -166,12 +165,10 @@ class RoutingTest(unittest.TestCase):
 
 
 class EvidenceTest(unittest.TestCase):
-    @unittest.skipUnless(hasattr(builtins, "ExceptionGroup"), "Python 3.10 has no groups")
     def test_a_verdict_in_a_group_counts_but_hides_no_error(self):
-        group = builtins.ExceptionGroup
-        for members, verdict in (([KeyError(), group("", [mq.Outage()])], "outage"), ([mq.Park()], "park"), ([mq.Discard(), KeyError()], "retry")):
-            self.assertEqual(line_for(group("", members))["verdict"], verdict)
-        self.assertEqual(line_for(group("", [mq.Busy(after=1), mq.Busy(after=9)]))["after"], 9)
+        for members, verdict in (([KeyError(), ExceptionGroup("", [mq.Outage()])], "outage"), ([mq.Park()], "park"), ([mq.Discard(), KeyError()], "retry")):
+            self.assertEqual(line_for(ExceptionGroup("", members))["verdict"], verdict)
+        self.assertEqual(line_for(ExceptionGroup("", [mq.Busy(after=1), mq.Busy(after=9)]))["after"], 9)
 
     def test_an_http_status_is_passed_on_unless_the_handler_has_decided(self):
         for error, facts in ((RuntimeError(), {"status": 429, "retry_after": "7"}), (mq.Retry(), None)):

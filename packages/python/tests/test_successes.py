@@ -1,7 +1,6 @@
 """Nothing counts as done or as confirmed unless it is, and no two messages share an id. These need no library."""
 
 import asyncio
-import builtins
 import json
 import logging
 import os
@@ -13,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
-from unittest import TestCase, mock, skipUnless
+from unittest import TestCase, mock
 
 import holdfast_mq as mq
 from holdfast_mq._publishing import confirmed_id, publication_with_id, send_request
@@ -224,9 +223,8 @@ class Verdicts(WithBinary):
         self.app.handler("wrong", decoder=partial(fail, KeyError()))(lambda _: None)
         self.assertEqual(self.verdicts(call("away", "1"), call("wrong", "1")), ["retry", "malformed"])
 
-    @skipUnless(hasattr(builtins, "ExceptionGroup"), "Python 3.10 has no groups")
     def test_a_discard_never_wins_in_a_group(self) -> None:
         for other in (KeyError, mq.Retry, mq.Busy, mq.Outage, mq.Hold, mq.Park, mq.Malformed):
-            group = builtins.ExceptionGroup("", [mq.Discard(), builtins.ExceptionGroup("", [mq.Discard(), other()])])
+            group = ExceptionGroup("", [mq.Discard(), ExceptionGroup("", [mq.Discard(), other()])])
             self.app.handler(other.__name__)(both_kinds(partial(fail, group))[0])
             self.assertNotIn(self.verdicts(call(other.__name__, "1"))[0], ("done", "discard"))

@@ -2,10 +2,11 @@
 
 import inspect
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any, get_args, get_origin, get_type_hints
 
 from ._body import decoder
-from ._hooks import is_async
+from ._hooks import is_async, signature_of
 from ._message import Message
 from ._threads import Threads
 from ._verdicts import Malformed, Verdict
@@ -15,11 +16,11 @@ Decoder = Callable[[bytes], Any]
 
 def _body_type(function: Callable[..., Any], parameter: inspect.Parameter, batch: bool) -> Any:
     """Returns the annotated type of one body. For a batch, that is the T of list[T]."""
-    annotation = parameter.annotation
-    if annotation is parameter.empty:
+    if parameter.annotation is parameter.empty:
         return Any
-    if isinstance(annotation, str):
-        annotation = get_type_hints(function, include_extras=True)[parameter.name]
+    # Only this annotation is evaluated, because the others may name types that only a type checker imports.
+    only_body = SimpleNamespace(__annotations__={"body": parameter.annotation})
+    annotation = get_type_hints(only_body, getattr(inspect.unwrap(function), "__globals__", {}), include_extras=True)["body"]
     if batch:
         if (get_origin(annotation) or annotation) is not list:
             raise TypeError("a handler of batches takes a list of bodies")
@@ -33,7 +34,7 @@ class Handler:
     """A function of the program, with the decoder and the arguments that its signature asks for."""
 
     def __init__(self, function: Callable[..., Any], settings: dict[str, Any], own_decoder: Decoder | None) -> None:
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         all_positional = [p for p in signature.parameters.values() if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
         positional = all_positional[:2]  # for the body and the message
         try:

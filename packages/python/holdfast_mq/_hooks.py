@@ -1,6 +1,7 @@
 """The functions that a program registers in addition to its handlers."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
@@ -23,6 +24,11 @@ async def call_hook(hook: Callable[..., Any], threads: Threads, *arguments: obje
     return await value if inspect.isawaitable(value) else value
 
 
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """Like inspect.signature, but an annotation may name a type that only a type checker imports."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
 class Middleware:
     """Wraps a function that was given to App.use. Its attribute around makes a context manager for each call of a
     handler. Enter that through ErrorKept.
@@ -31,7 +37,7 @@ class Middleware:
     def __init__(self, function: Callable[[Any], Any]) -> None:
         usage = "middleware takes (message), and either yields once or returns a context manager"
         try:
-            inspect.signature(function).bind(None)  # fails unless it takes one argument
+            signature_of(function).bind(None)  # fails unless it takes one argument
         except TypeError:
             raise TypeError(usage) from None
         if is_async(function):

@@ -7,11 +7,15 @@ import threading
 import unittest
 from datetime import timedelta
 from types import SimpleNamespace
+from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock
 
 import holdfast_mq as mq
 from holdfast_mq._call import Call
 from holdfast_mq._protocol import verdict_line
+
+if TYPE_CHECKING:
+    from holdfast_mq import Message
 
 
 def app_with(function, **settings):
@@ -71,6 +75,19 @@ class AppTest(unittest.TestCase):
 
             handle.__annotations__["body"] = annotation
             self.assertEqual(app_with(handle).test("q", body).verdict, verdict, annotation)
+
+    def test_only_the_type_of_the_body_must_be_imported(self):
+        def handle(body: dict, message: Message) -> None: ...
+
+        def handle_unknown(body: dict[str, Message]) -> None: ...
+
+        def around(message: Message):
+            yield
+
+        app = app_with(handle)
+        app.use(around)
+        self.assertEqual([app.test("q", body).verdict for body in ({}, [])], ["done", "malformed"])
+        self.assertRaises(NameError, app_with, handle_unknown)
 
     def test_work_that_was_not_awaited_is_no_success(self):
         work = asyncio.sleep(0)

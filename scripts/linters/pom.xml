@@ -1,4 +1,4 @@
-<!-- Names the jars of Checkstyle. Its later versions do not run on Java 17. -->
+<!-- Names the jars of Checkstyle. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast.test</groupId>
@@ -8,7 +8,7 @@
     <dependency>
       <groupId>com.puppycrawl.tools</groupId>
       <artifactId>checkstyle</artifactId>
-      <version>12.3.1</version>
+      <version>14.6.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -46,6 +46,9 @@ func (r *release) newProject(t *testing.T) (dir string) {
 		must(t, os.RemoveAll(filepath.Join(dir, name)))
 		must(t, os.Symlink(filepath.Join(r.today, name), filepath.Join(dir, name)))
 	}
+	// The compiler's settings go with the versions of TypeScript and NestJS.
+	const compilerSettings = "examples/node/shop/tsconfig.json"
+	write(t, dir, compilerSettings, read(t, r.today, compilerSettings))
 
 	// The tutorial's producer imports an internal package, so it is no user's program. The reader builds it in the clone,
 	// together with the command. So both are this tree's, and the tutorial's steps and results are the release's.

@@ -76,7 +76,7 @@ func TestFrameworks(t *testing.T) {
 			ask := p.useDatabase()
 			exitCode := 0
 			if l == node {
-				p.start("../node_modules/typescript/bin/tsc", "--strict", "--skipLibCheck", "--module", "node16",
+				p.start("../node_modules/typescript/bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext",
 					"--experimentalDecorators", "--emitDecoratorMetadata", example+".ts").wantExit(0)
 				exitCode = bySignal // NestJS raises it again
 			}

@@ -65,5 +65,5 @@ func TestNodeBrokenProgramExitsAndLogsOnlyJSON(t *testing.T) {
 
 func TestNodeTypesRefuseMistakes(t *testing.T) {
 	p, dir := newNodeProject(t, nodePrograms)
-	p.start(typeScriptCompiler, "--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--types", "node", dir+"/types.ts").wantExit(0)
+	p.start(typeScriptCompiler, "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "--types", "node", dir+"/types.ts").wantExit(0)
 }

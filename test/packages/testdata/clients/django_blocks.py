@@ -36,6 +36,11 @@ def fail():
     Lock.objects.create(id=1, n=0)
 
 
+def fail_in_bulk():
+    """Fails before any statement. Only with several batches does Django then mark the transaction for rollback."""
+    Lock.objects.bulk_create([Lock(id=3, n="many"), Lock(id=4, n=0)], batch_size=1)
+
+
 @contextmanager
 def billing(order, message):
     with transaction.atomic():
@@ -61,7 +66,7 @@ def caught_delete(block):
 
 def caught_in_bulk_create(block):
     with block(), suppress(ValueError):
-        Lock.objects.bulk_create([Lock(id=3, n="many")])
+        fail_in_bulk()
 
 
 def caught_after_a_chosen_rollback(block):
@@ -69,7 +74,7 @@ def caught_after_a_chosen_rollback(block):
         with transaction.atomic():
             transaction.set_rollback(True)
         with suppress(ValueError):
-            Lock.objects.bulk_create([Lock(id=3, n="many")])
+            fail_in_bulk()
 
 
 def caught_in_an_except_block(block):

@@ -54,7 +54,7 @@ func TestHalfDone_runs_again_as_its_error_says(t *testing.T) {
 	t.Run("on the broker", func(t *testing.T) {
 		o := newStoreFixture(t)
 		awaitCompletion := o.parkHalfDone()
-		if listed := o.runLine("parked orders", cmdutil.ExitOK, "possibly half done", "work is complete"); strings.Contains(listed.stdout+listed.stderr, "holdfast replay") {
+		if listed := o.runLine("parked orders", cmdutil.ExitOK, "possibly half done", "work is complete"); strings.Contains(listed.out+listed.errOut, "holdfast replay") {
 			t.Errorf("it advises a replay: %+v", listed)
 		}
 		shown := o.runLine("show orders order-1", cmdutil.ExitOK, "repeats the part", "the second half has failed")

@@ -143,7 +143,7 @@ func TestDoctor_counts_copies_that_wait_for_a_stopped_group(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produce(orders(s.topic, 3)...)
 		s.env = []string{"PATH=" + os.Getenv("PATH")}
-		stop := s.start("consume --queue $Q --exec /bin/false --backoff 1h --brake 0 --log-level error")
+		stop := s.start("consume --queue $Q --exec /bin/false --backoff 1h --brake 0 --log-level error --broker " + s.url + "?ordered=false")
 		s.records(strings.TrimSuffix(s.parked, "parked")+"retry", 3)
 		stop()
 		s.run(testenv.ExitIncomplete, doctor, "HF130", "3 held or waiting for a retry")

@@ -60,7 +60,7 @@ func TestList_the_advice_after_a_rollback_keeps_each_record_in_its_topic(t *test
 		v := s.startService(http.StatusInternalServerError)
 		s.awaitDepth(s.parked, 6)
 		v.stop()
-		s.produce(orders(s.topic, 1)...)
+		s.produce(&kgo.Record{Topic: s.topic, Key: []byte("another customer"), Value: []byte(firstBody)})
 		s.must(s.newClient(kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic, s.topic+"-eu")).PollFetches(s.Context()).Err())
 		s.run(testenv.ExitUsage, "replay $Q --yes", "replay with --to origin", "!--to-queue")
 		s.run(testenv.ExitOK, "replay $Q --to origin --yes", "replayed 6")
@@ -95,7 +95,7 @@ func TestList_parks_no_secret_of_one_topic(t *testing.T) {
 func TestList_returns_its_copies_after_a_rollback(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.readList()
-		v := s.startService(http.StatusInternalServerError, "--backoff", "1h")
+		v := s.startService(http.StatusInternalServerError, "--backoff 1h --broker", s.url+"&ordered=false") // so that it makes copies
 		retry := strings.TrimSuffix(s.parked, "parked") + "retry"
 		s.awaitDepth(retry, 6)
 		v.stop()

@@ -4,8 +4,7 @@
 # 1. Write your broker's URL into /etc/holdfast/broker.url, and name your queues below.
 # 2. sudo -u holdfast holdfast serve --config /etc/holdfast/holdfast.yaml --check
 # 3. sudo systemctl enable --now holdfast
-# 4. sudo usermod -aG holdfast $USER
-# 5. Open http://localhost:9464. Until you configure a login, root and the members of that group are admins there.
+# 4. Open http://localhost:9464. Until you configure a login, every user of this machine is an admin there.
 
 store:
   # It has the only copy of the messages that it takes, so back it up.

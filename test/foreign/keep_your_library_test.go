@@ -149,7 +149,7 @@ func (s *fixture) runKept(kept keptService, prefix string, env ...string) {
 	}
 	build := exec.CommandContext(s.Context(), "sh", "-c", map[string]string{
 		"java": `ln -s "$0/jars" . && javac -J-XX:TieredStopAtLevel=1 -d . -cp 'jars/*' *.java`,
-		"node": `ln -s "$0/node_modules" . && node_modules/.bin/tsc --strict --skipLibCheck --experimentalDecorators --module nodenext *.ts`,
+		"node": `ln -s "$0/node_modules" . && node_modules/.bin/tsc --strict --skipLibCheck --experimentalDecorators --module nodenext --types node *.ts`,
 	}[kept.language], home)
 	build.Dir = dir
 	if out, err := build.CombinedOutput(); err != nil {

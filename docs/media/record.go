@@ -9,13 +9,13 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/charmbracelet/x/vt"
+	"charm.land/cvt"
 	"github.com/creack/pty"
 )
 
 // record runs the demo on a terminal and paints it as often as asked.
 func record(program string, columns, rows int, every time.Duration, b *brush) ([]frame, error) {
-	term := vt.NewSafeEmulator(columns, rows)
+	term := cvt.NewSafeEmulator(columns, rows)
 	fmt.Fprint(term, "$ holdfast demo\r\n")
 	cmd := exec.Command(program, "demo")
 	cmd.Args[0] = "holdfast" // the program tells commands as it was called
@@ -36,7 +36,7 @@ func record(program string, columns, rows int, every time.Duration, b *brush) ([
 	return watch(term, every, b, ended)
 }
 
-func watch(term *vt.SafeEmulator, every time.Duration, b *brush, ended <-chan error) ([]frame, error) {
+func watch(term *cvt.SafeEmulator, every time.Duration, b *brush, ended <-chan error) ([]frame, error) {
 	var frames []frame
 	began := time.Now()
 	tick := time.NewTicker(every)

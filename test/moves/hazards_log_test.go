@@ -37,7 +37,7 @@ var _ = addHazards(
 		test: func(s *site) {
 			s.kafka().configure(s.queue, "cleanup.policy", "compact")
 			s.kafka().deadLetter(2, "billing")
-			s.server.publish(s.queue, liveBody, 2)
+			s.kafka().publishNewerValues(2)
 			s.wantRefusal(2, "newer value")
 		},
 		twin: func(s *site) {

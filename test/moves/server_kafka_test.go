@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"time"
@@ -81,8 +82,9 @@ func (k *kafka) commit(topic, group string, offset int64) {
 	k.eventually("the group has offsets", func() bool { return k.admin.CommitAllOffsets(k.Context(), group, offsets) == nil })
 }
 
+// kafkaRecord gives each body its own keys, so that no record passes a parked one by chance.
 func kafkaRecord(queue, body string, i int) *kgo.Record {
-	return &kgo.Record{Topic: logOf(queue), Key: fmt.Append(nil, "customer-", i), Value: numbered(body, queue, i)}
+	return &kgo.Record{Topic: logOf(queue), Key: fmt.Appendf(nil, "customer-%x-%d", crc32.ChecksumIEEE([]byte(body)), i), Value: numbered(body, queue, i)}
 }
 
 func (k *kafka) publish(queue, body string, n int) {
@@ -91,6 +93,15 @@ func (k *kafka) publish(queue, body string, n int) {
 		records[i] = kafkaRecord(queue, body, i)
 	}
 	k.must(k.client.ProduceSync(k.Context(), records...).FirstErr())
+}
+
+// publishNewerValues publishes a live record for the keys of the first n failed ones.
+func (k *kafka) publishNewerValues(n int) {
+	for i := range n {
+		r := kafkaRecord(k.queue, failedBody, i)
+		r.Value = numbered(liveBody, k.queue, i)
+		k.must(k.client.ProduceSync(k.Context(), r).FirstErr())
+	}
 }
 
 func (k *kafka) configure(queue, name, value string) {

@@ -36,6 +36,10 @@ func TestEraseReadsAValueAsPeopleSaveIt(t *testing.T) {
 		for _, saved := range []string{"\xf6@x\r\n", "o\x00@\x00x\x00"} { // Windows-1252, and UTF-16 without its mark
 			o.want(o.runWith(saved, "erase", "--yes"), cmdutil.ExitUsage, "line 1 is not UTF-8")
 		}
+		o.storeFailures("ö@x is blocked")
+		for _, pasted := range []string{"o\u0308@x\n", "ö@x\u200b\n"} {
+			o.want(o.runWith(pasted, "erase", "--yes"), cmdutil.ExitIncomplete, "type it by hand")
+		}
 	})
 }
 

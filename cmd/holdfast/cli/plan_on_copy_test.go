@@ -112,3 +112,13 @@ func TestRemote_an_export_that_lacks_hidden_values_fails(t *testing.T) {
 	o.runLine("export 1 --file "+file, cmdutil.ExitOK, "exported 1 message")
 	o.runLine("export queue:orders --without-hidden", cmdutil.ExitOK, "exported 2 messages", "left hidden values out of 1 message")
 }
+
+func TestAnExportThatCannotLeaveOutHiddenValuesIsRefused(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeCard()
+	for _, line := range []string{"export queue:orders", "export orders", "export orders --no-store"} {
+		if r := o.runLine(line+" --without-hidden", cmdutil.ExitUsage, "nothing was exported"); r.out != "" {
+			t.Errorf("%s has written %s", line, r.out)
+		}
+	}
+}

@@ -99,9 +99,6 @@ const (
 	VerdictSuspect = "suspect"
 )
 
-// otherPlaceText is the text of store.ErrOtherPlace. A consumer does not import that package.
-const otherPlaceText = "the inbox has this id from another queue or type, so the message is kept"
-
 // MaxWait is the longest wait that a retry can ask for, and that one copy of a message can record.
 const MaxWait = 24 * time.Hour
 
@@ -189,7 +186,7 @@ func readVerdict(err error) (r Result, found bool) {
 func (r *Result) refine(err error, hint handlercall.Hint) {
 	switch {
 	// This goes by the text, which is all that arrives from a service that has called the inbox's SQL.
-	case (r.Cause == Failed || r.Cause == Held) && strings.Contains(err.Error(), otherPlaceText):
+	case (r.Cause == Failed || r.Cause == Held) && strings.Contains(err.Error(), errortext.OtherPlace):
 		*r = Result{Cause: HeldForOne, OtherPlace: true}
 	case r.Cause == Failed && hint.IsTimeout():
 		r.Cause = NoAnswer

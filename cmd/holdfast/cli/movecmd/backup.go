@@ -10,7 +10,7 @@ import (
 // newBackup returns the checker's [moves.Config.SaveOriginal] for a command that edits messages on the broker.
 func newBackup(r *cmdutil.Runtime) func(*broker.Stored) error {
 	backup := &moves.Backup{Folder: r.StateFolder, Created: func(path string) error {
-		r.Notef("saving the originals; to put them back: %s", queuesession.SuggestedCommand(r, "import", queuesession.Flags{}, path))
+		r.Notef("saving the originals; to go back, discard any edited copy that has failed again, and run: %s", queuesession.SuggestedCommand(r, "import", queuesession.Flags{}, path))
 		return nil
 	}}
 	return func(m *broker.Stored) error {

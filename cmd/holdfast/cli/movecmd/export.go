@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -162,6 +163,9 @@ func (f *exportFlags) newCounter(session *queuesession.Session) *stepCounter {
 
 // scanAndWrite counts the messages, and then writes them.
 func (f *exportFlags) scanAndWrite(ctx context.Context, session *queuesession.Session, reporter *resultReporter) error {
+	if f.withoutHidden {
+		return storebackend.ErrExportsEverything
+	}
 	counted, err := f.newCounter(session).countAll(ctx)
 	if err == nil && counted.expected == 0 {
 		noteNothingToExport(session, counted.steps)

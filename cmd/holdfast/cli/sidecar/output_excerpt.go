@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
@@ -39,6 +40,9 @@ func (e *excerpt) text() string {
 func withOutput(err error, text string) error {
 	if text == "" {
 		return err
+	}
+	if line, found := errortext.OtherPlaceLine(text, maxOutputInError); found {
+		text = line
 	}
 	return fmt.Errorf("%w: %s", err, fingerprint.ShortenOutput(err.Error()+": ", text, maxOutputInError))
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
@@ -71,6 +72,19 @@ func TestExcerpt_keeps_the_line_that_names_the_cause(t *testing.T) {
 			if got := keptText(&e); fingerprint.Line(got) != want || len(got) > maxOutputInError {
 				t.Fatalf("%.40q, padded by %d: %d bytes with the cause %q, want %q", said, pad, len(got), fingerprint.Line(got), want)
 			}
+		}
+	}
+}
+
+func TestALongTraceKeepsTheCommandsOfTheInbox(t *testing.T) {
+	flags := " --consumer 'billing' --queue 'orders.billing' --queue 'orders.loyalty-points' --type 'order.placed' --type 'order.refunded'`"
+	same, different := "`holdfast inbox same"+flags, "`holdfast inbox different"+flags
+	trace := "Traceback (most recent call last):\n" + strings.Repeat("  File \"/app/billing.py\", line 9, in bill\n    once()\n", 60) +
+		"psycopg.DatabaseError: " + errortext.OtherPlace + strings.Repeat(". Inbox", 40) + same + " or " + different + strings.Repeat(". Held", 40) + "\nCONTEXT: once"
+	cut, _ := errortext.Cut(trace, errortext.MaxText)
+	for _, text := range []string{withOutput(errors.New("500"), trace).Error(), cut} {
+		if !strings.Contains(text, same) || !strings.Contains(text, different) {
+			t.Errorf("a command is cut: %s", text)
 		}
 	}
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// ErrExportsEverything refuses --without-hidden where nothing would be left out.
+var ErrExportsEverything = cmdutil.Usagef("--without-hidden needs the URL of holdfast serve as --store, and messages that it has stored. " +
+	"An export from a broker or a database has every value, so nothing was exported")
+
 // Local returns a backend that works on the database itself, so no roles apply. hiding returns the command's rules for
 // the values that it must not print.
 func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
@@ -49,7 +53,10 @@ func (ms localMessages) Open(ctx context.Context, number int64, bodyBytes int) (
 	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})}, nil
 }
 
-func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, _ bool, by failures.Act) (done Exported, err error) {
+func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, withoutHidden bool, by failures.Act) (done Exported, err error) {
+	if withoutHidden {
+		return done, ErrExportsEverything
+	}
 	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
 		return done, err
 	}

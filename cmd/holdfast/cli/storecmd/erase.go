@@ -3,8 +3,10 @@ package storecmd
 import (
 	"context"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
@@ -73,6 +75,9 @@ func previewErasure(ctx context.Context, session *storesession.Session, field, v
 		return err
 	}
 	printErasure(session, erasure)
+	if err := checkEmptyErasure(erasure, value); err != nil {
+		return err
+	}
 	if !session.StdinTerminal {
 		session.Notef("nothing was erased; to erase this, add --yes --hash %s", erasure.Hash)
 		return nil
@@ -88,10 +93,21 @@ func eraseValue(ctx context.Context, session *storesession.Session, field, value
 		session.Notef("without --hash, this also erases messages that arrived after any preview")
 	}
 	erasure, err := session.EraseByField(ctx, field, value, hash, session.AuditAction(why))
-	if err == nil {
-		printErasure(session, erasure)
+	if err != nil {
+		return err
 	}
-	return err
+	printErasure(session, erasure)
+	return checkEmptyErasure(erasure, value)
+}
+
+// checkEmptyErasure fails if nothing matches a value that only looks like the intended one, as after pasting it from a
+// mail or a PDF.
+func checkEmptyErasure(erasure failures.Erasure, value string) error {
+	hasInvisible := strings.ContainsFunc(value, func(r rune) bool { return unicode.Is(unicode.Cf, r) })
+	if len(erasure.Messages) == 0 && (hasInvisible || !norm.NFC.IsNormalString(value)) {
+		return cmdutil.Incomplete("no message matches, but the value has an invisible character, or an accent apart from its letter: type it by hand")
+	}
+	return nil
 }
 
 // printErasure prints a preview, or the result of an erasure.

@@ -1,7 +1,10 @@
 package embedded
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/minio/highwayhash"
 	"github.com/nats-io/nats-server/v2/server"
 )
 
@@ -60,6 +64,11 @@ func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 			log.Warn("holdfast: the embedded broker starts without a consumer whose files are incomplete: unless it was deleted, declare its queue again", "folder", s.path(folder))
 		}
 		return s.remove(descriptionFile)
+	}
+	if err := s.repairChecksum(folder, description, log); err != nil {
+		return unreadableConsumerError(s.path(folder), err)
+	}
+	switch {
 	case len(position) == 0 || isValidPosition(position):
 		return nil
 	case config.DeliverPolicy != server.DeliverAll:
@@ -69,6 +78,25 @@ func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
 	// The position is damaged, but this consumer starts from the beginning, so it misses nothing.
 	log.Warn("holdfast: the embedded broker has found a consumer's position damaged, and delivers the messages of its stream again", "file", s.path(positionFile))
 	return s.remove(positionFile)
+}
+
+// repairChecksum makes the checksum fit a readable description. A crash between the writing of the two files leaves
+// them apart, and the server would then skip the consumer.
+func (s *storedStream) repairChecksum(folder string, description []byte, log *slog.Logger) error {
+	file := s.path(filepath.Join(folder, server.JetStreamMetaFileSum))
+	stored, err := os.ReadFile(file)
+	want := consumerChecksum(filepath.Base(s.path(".")), filepath.Base(folder), description)
+	if err != nil || bytes.Equal(stored, want) {
+		return err
+	}
+	log.Warn("holdfast: the embedded broker has found a consumer's checksum wrong, and goes on with its stored settings", "file", file)
+	return os.WriteFile(file, want, 0o600)
+}
+
+// consumerChecksum returns what the server writes beside a consumer's description.
+func consumerChecksum(stream, consumer string, description []byte) []byte {
+	key := sha256.Sum256([]byte(stream + "/" + consumer))
+	return hex.AppendEncode(nil, binary.LittleEndian.AppendUint64(nil, highwayhash.Sum64(description, key[:])))
 }
 
 // readIfPresent returns the content of a file of the stream, or nil if there is no such file.

@@ -331,9 +331,22 @@ func TestRecovery_lets_a_consumer_be_declared_again_after_a_power_loss(t *testin
 	}
 }
 
+func TestRecovery_keeps_a_consumer_whose_checksum_is_outdated(t *testing.T) {
+	f := fillFolder(t, jetstream.StreamConfig{})
+	write(t, f.path("obs/billing/meta.sum"), []byte("0123456789abcdef"))
+	js, log := f.start()
+	log.want(t, "level=WARN", "checksum")
+	_, err := js.Consumer(t.Context(), "ORDERS", "billing")
+	must(t, err)
+}
+
 func TestRecovery_warns_of_a_consumer_from_a_later_version(t *testing.T) {
 	f := fillFolder(t, jetstream.StreamConfig{})
-	f.change("obs/billing/meta.inf", func(b []byte) []byte { return append([]byte(`{"later":1,`), b[1:]...) })
+	f.change("obs/billing/meta.inf", func(b []byte) []byte {
+		b = append([]byte(`{"later":1,`), b[1:]...)
+		write(t, f.path("obs/billing/meta.sum"), consumerChecksum("ORDERS", "billing", b))
+		return b
+	})
 	before := f.contents()
 	_, log := f.start()
 	log.want(t, "level=WARN", "later")

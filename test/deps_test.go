@@ -27,6 +27,7 @@ var lists = map[string]string{
 	"/triage/triagetest":   "triagetest.txt",
 	"/failures":            "failures.txt",
 	"/console":             "console.txt",
+	"/broker/rocketmq":     "rocketmq.txt",
 	"/telemetry":           "telemetry.txt",
 }
 

@@ -66,7 +66,9 @@ func numberedMessages(n int) (list []*broker.Message) {
 
 // aged returns a layer behind which all that exists now is older. denied may be nil.
 func (f *parkedFixture) aged(by time.Duration, denied func(action, queue string) bool) *contractLayer {
-	return newContractLayer(f.t, f.url, behaviour{agedAt: time.Now(), agedBy: by, denied: denied})
+	now := time.Now()
+	testenv.Eventually(f.t, renewalPatience, "a new message gets a later time", func() bool { return time.Now().UnixMilli() > now.UnixMilli() })
+	return newContractLayer(f.t, f.url, behaviour{agedAt: now, agedBy: by, denied: denied})
 }
 
 // run starts a consumer, and returns once it has handled a message.

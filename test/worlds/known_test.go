@@ -77,7 +77,11 @@ func TestKnown_messages_pass_a_replica_that_hangs(t *testing.T) {
 		if w.Handlers > 1 { // many messages meet such a replica again with each retry, which only a health check prevents
 			return o.Queued <= 5*minute && o.GoodLeft == 0
 		}
-		return o.Wait <= 5*minute && o.GoodParked+o.GoodLeft == 0
+		limit := seconds(5 * minute)
+		if o.MostFailed == 3 { // by chance, a message has met that replica a third time, which costs a timeout and a delay
+			limit += minute
+		}
+		return o.Wait <= limit && o.GoodParked+o.GoodLeft == 0
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"unicode/utf8"
 )
 
 // Explain adds the cause to an error from decoding text, if the mistake is a common one.
@@ -19,7 +20,9 @@ func Explain(text []byte, err error) error {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		cause = "the file ends in the middle of the JSON"
 	case isSyntax && syntax.Offset > 0 && syntax.Offset <= int64(len(text)):
-		cause = syntaxCause(bytes.TrimSpace(text[:syntax.Offset-1]), text[syntax.Offset-1:])
+		_, size := utf8.DecodeLastRune(text[:syntax.Offset]) // Offset is just after the wrong character
+		at := int(syntax.Offset) - size
+		cause = syntaxCause(bytes.TrimSpace(text[:at]), text[at:])
 	}
 	if cause == "" {
 		return err

@@ -15,7 +15,7 @@ func TestFill_agrees_with_text_template_on_every_migration(t *testing.T) {
 		t.Fatal("the migrations have moved")
 	}
 	values := map[string]string{}
-	for name := range strings.FieldsSeq("Aside Bytes Inbox Index Key Leases Marks Outbox Prefix Relays Schema Table") {
+	for name := range strings.FieldsSeq("Aside Bytes Inbox Index Key Leases Marks Outbox Owners Prefix Relays Schema Table Work") {
 		values[name] = "$1_" + name
 	}
 	for _, file := range append(ofStores, ofFailures...) {

@@ -128,7 +128,7 @@ func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 		return err
 	}
 	if rows > 0 {
-		r.Warnf("%s of the outbox were never published and would be lost", textfmt.Count(rows, "row"))
+		r.Warnf("at least %s of the outbox were never published and would be lost", textfmt.Count(rows, "row"))
 	}
 	groups, err := s.AsideReasons(ctx) // the messages that consumers have stored because they cannot apply them yet
 	aside := 0
@@ -147,12 +147,13 @@ func countUnpublished(ctx context.Context, s store.Outbox) (int, error) {
 	if err != nil && !mayHaveRows {
 		return 0, err
 	}
-	status, err := s.Status(ctx)
 	n := 0
-	for _, g := range status.Groups {
-		if g.State != store.Published {
-			n += g.Count
+	for _, state := range []store.State{store.Pending, store.Publishing, store.Failed} {
+		rows, err := s.List(ctx, store.Filter{State: state, Limit: store.MaxCounted}) // Status needs today's tables
+		if err != nil {
+			return 0, err
 		}
+		n += len(rows)
 	}
-	return n, err
+	return n, nil
 }

@@ -92,7 +92,8 @@ type partition struct {
 	isCrowded    bool             // a claim has skipped records, and then found no room or no records for going on
 	crowdedAt    time.Time        // when that began, with next at crowdedNext
 	crowdedNext  int64
-	expiring     int64 // retention may soon delete the records below this offset, as was found at expiringAt
+	retryTime    time.Duration // see [retention.retryTime]
+	expiring     int64         // retention may soon delete the records below this offset, as was found at expiringAt
 	expiringAt   time.Time
 	needsCheck   bool
 	parkBelow    map[uint64]int64 // by keyHash: the key's records below this offset are parked

@@ -23,8 +23,9 @@ const (
 	// A record is parked a tenth of its retention early, and at least minRetentionMargin, but never half of it or more.
 	minRetentionMargin = 10 * time.Minute
 
-	// shortRetry is longer than the delays of the default backoff.
-	shortRetry = 2 * time.Minute
+	// maxRetryTime is how long an expiring record may be retried in all. It is less than the default backoff, or a key whose
+	// records all fail, one after the other, would fall behind until retention overtakes it.
+	maxRetryTime = time.Minute
 
 	// safeShare is how much of retention.bytes may follow a waiting record. Their size is only an estimate.
 	safeShare = 0.5
@@ -74,7 +75,12 @@ func (g *retentionGuard) run() {
 
 func (g *retentionGuard) check(topic string, partitions []*partition) {
 	s := g.session
-	logs, expiring, err := g.findExpiring(topic)
+	var logs []*partitionLog
+	var expiring []int64
+	keeps, err := g.findRetention(topic)
+	if err == nil {
+		logs, expiring, err = g.findExpiring(topic, keeps)
+	}
 	if err != nil && s.ctx.Err() == nil {
 		s.notices.warn("retention may delete records that wait for their key, because topic %s cannot be checked: %v", topic, err)
 	}
@@ -83,7 +89,7 @@ func (g *retentionGuard) check(topic string, partitions []*partition) {
 		p.needsCheck, p.expiringAt = false, time.Now() // a failed check must not stop the partition
 		waitsFrom := p.firstTail()
 		if int(p.index) < len(expiring) {
-			p.expiring = expiring[p.index]
+			p.expiring, p.retryTime = expiring[p.index], keeps.retryTime()
 			p.releaseExpiring(time.Now())
 		}
 		s.commits.dueNow()
@@ -94,17 +100,33 @@ func (g *retentionGuard) check(topic string, partitions []*partition) {
 	}
 }
 
+func (g *retentionGuard) findRetention(topic string) (retention, error) {
+	cluster := g.session.broker.cluster
+	ctx, cancel := cluster.callContext(g.session.ctx)
+	defer cancel()
+	settings, err := cluster.topicSettings(ctx, topic)
+	if isDenied(err) {
+		return retention{age: defaultRetention}, nil
+	}
+	return retentionOf(settings), err
+}
+
+// margin is how long before its deletion a record counts as expiring.
+func (r retention) margin() time.Duration { return min(max(r.age/10, minRetentionMargin), r.age/2) }
+
+// retryTime is how long an expiring record may be retried.
+func (r retention) retryTime() time.Duration {
+	if r.age <= 0 {
+		return maxRetryTime
+	}
+	return min(maxRetryTime, r.margin()/4)
+}
+
 // findExpiring returns the topic's partitions, and for each the offset below which retention may soon delete.
-func (g *retentionGuard) findExpiring(topic string) (logs []*partitionLog, expiring []int64, err error) {
+func (g *retentionGuard) findExpiring(topic string, keeps retention) (logs []*partitionLog, expiring []int64, err error) {
 	s := g.session
 	ctx, cancel := s.broker.cluster.callContext(s.ctx)
 	defer cancel()
-	keeps := retention{age: defaultRetention}
-	if settings, err := s.broker.cluster.topicSettings(ctx, topic); err == nil {
-		keeps = retentionOf(settings)
-	} else if !isDenied(err) {
-		return nil, nil, err
-	}
 	if logs, err = s.broker.logs.list(ctx, topic); err != nil {
 		return nil, nil, err
 	}
@@ -118,8 +140,7 @@ func (g *retentionGuard) findExpiring(topic string) (logs []*partitionLog, expir
 		return logs, expiring, nil
 	}
 	// Kafka deletes from the start of the log, and stops at the first segment with a record that is young enough.
-	margin := min(max(keeps.age/10, minRetentionMargin), keeps.age/2)
-	firstYoung, err := s.broker.logs.offsetsSince(ctx, topic, time.Now().Add(margin-keeps.age))
+	firstYoung, err := s.broker.logs.offsetsSince(ctx, topic, time.Now().Add(keeps.margin()-keeps.age))
 	if err != nil {
 		return logs, nil, err
 	}
@@ -144,7 +165,7 @@ func (p *partition) firstTail() int64 {
 
 func (p *partition) hasBlockedKeys() bool { return len(p.tails)+len(p.blockers) > 0 }
 
-// releaseExpiring has the expiring records of each blocked key parked, from its oldest on. A short retry is spared,
+// releaseExpiring has the expiring records of each blocked key parked, from its oldest on. The first retries are spared,
 // since a group that starts at the beginning of its topic has only expiring records at first.
 func (p *partition) releaseExpiring(now time.Time) {
 	for hash, t := range p.tails {
@@ -168,9 +189,11 @@ func (p *partition) releaseExpiring(now time.Time) {
 	}
 }
 
-// expiresWhileWaiting reports whether retention may delete e, which has failed, before its next call.
+// expiresWhileWaiting reports whether retention may delete e, which has failed, before it succeeds. All its waits count
+// together, since a busy service can ask for short ones without end.
 func (p *partition) expiresWhileWaiting(e *entry, now time.Time) bool {
-	return e.offset < p.expiring && (e.failure.isHeld || e.due.Sub(now) > shortRetry)
+	retriedUntil := e.failure.capture.FirstFailedAt.Add(p.retryTime)
+	return e.offset < p.expiring && (e.failure.isHeld || e.due.After(retriedUntil) || now.After(retriedUntil))
 }
 
 // parkReason returns why e must be parked without a call, or nil.

@@ -90,6 +90,21 @@ func TestInPlace_a_backlog_is_parked_in_order_before_retention_deletes_it(t *tes
 	})
 }
 
+func TestInPlace_short_waits_do_not_add_up_to_the_retention(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		_, err := s.cluster.admin.AlterTopicConfigs(s.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("40000")}}, s.topic)
+		must(s, err)
+		s.publish("a-0", "a-1", "a-2")
+		s.start(holdfast.ConsumerConfig{Handler: failing("a", holdfast.Busy(errFail, time.Second))})
+		s.await(holdfast.EventParked, 3)
+		var parked effects
+		for _, m := range s.parked() {
+			parked.add(string(m.Message.Body))
+		}
+		parked.wantOnceAndInOrder(s, []string{"a-0", "a-1", "a-2"})
+	})
+}
+
 func TestInPlace_attempts_survive_restarts(t *testing.T) {
 	onEachKafka(t, 1, func(s *scene) {
 		s.publish("a-bad", "a-good")

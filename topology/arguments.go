@@ -20,6 +20,7 @@ const (
 const (
 	ArgRelease = "x-holdfast-release" // the version of the service
 	ArgHold    = "x-holdfast-hold"    // how long a held message waits each time, in milliseconds
+	ArgOrdered = "x-holdfast-ordered" // true if its failed messages wait in the consumer, to keep the order of their keys
 )
 
 // Argument returns the value that is in force for an argument, and whether there is one. That includes policies, if

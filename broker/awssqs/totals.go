@@ -23,7 +23,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (optional.Totals, err
 		return optional.Totals{}, err
 	}
 	visible := parseInt(a[string(types.QueueAttributeNameApproximateNumberOfMessages)])
-	return optional.Totals{Ready: optional.Counted(visible), Unsettled: int64(inFlightCount(a))}, nil
+	return optional.Totals{Ready: optional.Counted(visible), Unsettled: int64(inFlightCount(a)), KeepsOrder: isFIFO(queue)}, nil
 }
 
 // QueueNames lists the account's queues, without the driver's parked and hold queues. holdfast serve and the doctor

@@ -54,9 +54,10 @@ func (s *session) subscribe(ctx context.Context, prefetch int) error {
 		// The prefetch applies to this consumer only, so the next one on this channel may have another.
 		func() error { return s.ch.Qos(prefetch, noByteLimit, perConsumer) },
 		func() (err error) {
-			// The arguments only tell operators the service's version, and how long it holds messages.
+			// The arguments only tell operators the service's version, and how and where it holds messages.
 			feed, err = s.ch.Consume(s.sub.Queue, tag, manualAck, notExclusive, allowLocal, awaitReply, amqp.Table{
 				topology.ArgRelease: broker.CutText(strings.ToValidUTF8(s.sub.Release, ""), maxName), topology.ArgHold: s.sub.Hold.Milliseconds(),
+				topology.ArgOrdered: s.sub.CallerOrders || s.sub.StrictOrder,
 			})
 			return err
 		})

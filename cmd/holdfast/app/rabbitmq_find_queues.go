@@ -96,6 +96,7 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	out := queues.FailureQueue{
 		Name: q.Name, Role: holdfastQueueRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
 		Delayed: int(q.Delayed), Overdue: int(q.DeadLetter), Full: policies.IsFull(q),
+		KeepsOrder: q.Unacked > 0 && l.facts.RabbitMQ.KeepsOrder(q),
 	}
 	// The channels' counts of unacknowledged messages are fresher than the queue's, but only usable if all channels are
 	// listed. To a user without the tag monitoring, RabbitMQ lists no nodes, and only that user's own channels.

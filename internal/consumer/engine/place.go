@@ -28,7 +28,7 @@ const maxReportedKey = 100
 // The reasons for which a message gives up its place.
 const (
 	lostToTime       = "the broker would not keep it open for long enough"
-	lostToPrefetch   = "waiting messages fill the prefetch"
+	lostToPrefetch   = "waiting messages fill the prefetch (a larger prefetch makes room, and with a strict order all keys wait)"
 	lostToDeliveries = "another restart could bring it to a limit on deliveries or crashes"
 	lostToHandover   = "the queue passes to another consumer"
 	lostToCopy       = "only a copy can carry its counts"

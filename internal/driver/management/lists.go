@@ -187,6 +187,7 @@ func addConsumer(s *Snapshot, o object) {
 		Channel: o.object("channel_details").text("name"), Prefetch: o.number("prefetch_count"),
 		Ack: o.boolean("ack_required"), Active: o.boolean("active"), Exclusive: o.boolean("exclusive"),
 		Release: arguments.text(topology.ArgRelease), Hold: time.Duration(arguments.number(topology.ArgHold)) * time.Millisecond,
+		KeepsOrder: arguments.boolean(topology.ArgOrdered),
 	})
 }
 

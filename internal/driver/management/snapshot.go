@@ -1,6 +1,9 @@
 package management
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Snapshot is a broker at one moment, as far as the user may see it.
 type Snapshot struct {
@@ -239,6 +242,13 @@ type Consumer struct {
 	// long a held message waits between its tries. A message is held if its service may be at fault, as in an outage.
 	Release string
 	Hold    time.Duration
+
+	KeepsOrder bool // its failed messages stay unacknowledged while they wait
+}
+
+// KeepsOrder reports whether failed messages of q may wait among its unacknowledged ones.
+func (s *Snapshot) KeepsOrder(q *Queue) bool {
+	return slices.ContainsFunc(s.Consumers, func(c Consumer) bool { return c.KeepsOrder && c.VHost == q.VHost && c.Queue == q.Name })
 }
 
 // Arguments are arguments of a declaration or a policy, with JSON's types: numbers

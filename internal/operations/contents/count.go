@@ -44,6 +44,9 @@ type Contents struct {
 	Parked        int64 // in parked and dead-letter queues, or taken from there by the failure store
 	ParkedAtMost  bool  // Parked may include messages of other queues
 
+	// MayHaveFailed says that failed messages may wait among WithConsumers, to keep the order of their keys.
+	MayHaveFailed bool
+
 	// HasNoReader says that the name is that of a topic, or that the broker has no such queue. If a number is then
 	// Uncounted, that does not mean that a count has failed.
 	HasNoReader bool
@@ -148,11 +151,13 @@ func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string
 		totals, err := counter.Totals(ctx, source)
 		sum.WithConsumers = totals.Unsettled
 		sum.BehindKey = totals.BehindKey
+		sum.MayHaveFailed = totals.KeepsOrder && sum.WithConsumers > 0
 		knowsUnacked = err == nil
 	} else if c.Statistics != nil {
 		listed := c.Statistics(ctx, source)
 		sum.WithConsumers = int64(listed.Unacked)
 		sum.Retrying = int64(listed.Delayed)
+		sum.MayHaveFailed = listed.KeepsOrder && sum.WithConsumers > 0
 		knowsUnacked = listed.Counted || depth.Consumers == 0
 	}
 	if n := max(int64(depth.Messages+depth.Blocked)-sum.BehindKey, 0) + sum.WithConsumers; n > 0 || knowsUnacked {

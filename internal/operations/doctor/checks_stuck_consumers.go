@@ -3,7 +3,6 @@ package doctor
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
@@ -47,8 +46,8 @@ func findStuck(f *Facts) (found []Finding) {
 			remedy = "Nothing, if some messages take that long. Otherwise: " + remedy
 		}
 		remedies := []string{remedy}
-		if q.isBlockedByHoldfast() {
-			remedies = append(remedies, blockedByKeysAdvice)
+		if q.latest.KeepsOrder(q.now) {
+			remedies = []string{orderAdvice}
 		}
 		if q.now.Unacked > 0 {
 			remedies = append(remedies, consumerTimeoutAdvice)
@@ -65,16 +64,8 @@ func findStuck(f *Facts) (found []Finding) {
 	return found
 }
 
-const blockedByKeysAdvice = "But a restart does not help if the consumer's health says blocked_by_keys: " +
-	"then messages that wait for their key fill its prefetch, and its log says more."
-
-// isBlockedByHoldfast reports whether one of the blocking clients has the default name of Holdfast's connections.
-func (q queueDelta) isBlockedByHoldfast() bool {
-	return slices.ContainsFunc(q.consumerChannels(q.now), func(ch consumerChannel) bool {
-		conn := q.connectionOf(ch.now)
-		return conn != nil && strings.HasPrefix(conn.ClientName, "holdfast ") && q.mayBeBlockedBy(ch)
-	})
-}
+const orderAdvice = "Read the service's log. Its consumers keep an order, so a failed message stays with them, and the later ones wait for their key. " +
+	"A restart does not help, unless a handler hangs."
 
 // blockingClients describes the clients that may be blocking a stalled queue.
 func (q queueDelta) blockingClients() (names []string) {
@@ -220,6 +211,9 @@ func (q queueDelta) missingAcksFinding() Finding {
 // unacknowledgedRemedy is the remedy for consumers that acknowledge nothing. It names the restart last, because a
 // restart does not cure a missing acknowledgement, and repeats all the work.
 func (q queueDelta) unacknowledgedRemedy() string {
+	if q.latest.KeepsOrder(q.now) {
+		return orderAdvice
+	}
 	check := "Check that their code acknowledges each message."
 	if q.hasConsumerWithoutPrefetch() {
 		check = "They have no prefetch, so they get messages even if they never acknowledge. Check that their code acknowledges each message, and set a prefetch."

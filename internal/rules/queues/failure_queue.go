@@ -93,6 +93,9 @@ type FailureQueue struct {
 	Unacked  int
 	Counted  bool
 
+	// KeepsOrder says that a consumer's failed messages wait among the Unacked ones.
+	KeepsOrder bool
+
 	// Delayed is how many of a work queue's Messages wait for the broker's own delayed retry. A depth leaves them out.
 	Delayed int
 

@@ -40,6 +40,9 @@ type Summary struct {
 	// WithConsumers is how many of Waiting are delivered, but not acknowledged.
 	WithConsumers int64 `json:"with_consumers,omitempty"`
 
+	// MayHaveFailed says that failed messages may wait among WithConsumers, to keep the order of their keys.
+	MayHaveFailed bool `json:"with_consumers_may_have_failed,omitempty"`
+
 	// BehindKey is how many wait for a failed message of their key. Waiting leaves them out.
 	BehindKey int64 `json:"behind_key,omitempty"`
 
@@ -103,8 +106,11 @@ func (s *Summary) unfailedText() string {
 }
 
 func (s *Summary) consumersText() string {
-	if s.WithConsumers == 0 {
+	switch {
+	case s.WithConsumers == 0:
 		return ""
+	case s.MayHaveFailed:
+		return " (" + CountText(s.WithConsumers) + " of them with consumers that keep an order: only their log shows if those have failed)"
 	}
 	return " (" + CountText(s.WithConsumers) + " of them with consumers)"
 }

@@ -16,12 +16,6 @@ func TestDecide(t *testing.T) {
 	again := Route{InFlight: 1, Refusals: 3}
 	strict := Route{InFlight: 1, Refusals: 3, Strict: true}
 	leave := store.Row{Entry: store.Entry{Leave: true}}
-	keyed := func(headers map[string]string) store.Row {
-		return store.Row{Entry: store.Entry{OrderingKey: "k", Headers: headers}}
-	}
-	overtaken := keyed(map[string]string{store.HeaderOvertaken: "true"})
-	invalid := store.Outcome{State: store.Failed, Class: store.ClassInvalid}
-	blocking := store.Outcome{State: store.Failed, Class: store.ClassInvalid, Holds: true}
 	say := func(class error) error { return fmt.Errorf("the broker said: %w", class) }
 	tests := map[string]struct {
 		route Route
@@ -38,15 +32,9 @@ func TestDecide(t *testing.T) {
 			say(broker.ErrPermission),
 			store.Outcome{State: store.Failed, Class: store.ClassPermission, Refused: true, Holds: true},
 		},
-		"invalid":               {again, store.Row{}, say(broker.ErrConfig), store.Outcome{State: store.Failed, Class: store.ClassInvalid}},
-		"unsupported":           {strict, store.Row{}, say(broker.ErrUnsupported), store.Outcome{State: store.Failed, Class: store.ClassInvalid, Holds: true}},
-		"expired":               {strict, store.Row{}, errExpired, store.Outcome{State: store.Failed, Class: store.ClassExpired}},
-		"failed, with a key":    {again, keyed(nil), broker.ErrConfig, blocking},
-		"expired, with a key":   {again, keyed(nil), errExpired, store.Outcome{State: store.Failed, Class: store.ClassExpired}},
-		"may be overtaken":      {Route{Overtake: true}, keyed(nil), broker.ErrConfig, invalid},
-		"was overtaken":         {again, overtaken, broker.ErrConfig, invalid},
-		"was overtaken, strict": {strict, overtaken, broker.ErrConfig, blocking},
-		"was published before":  {again, keyed(map[string]string{store.HeaderRepublished: "1"}), broker.ErrConfig, invalid},
+		"invalid":     {again, store.Row{}, say(broker.ErrConfig), store.Outcome{State: store.Failed, Class: store.ClassInvalid}},
+		"unsupported": {strict, store.Row{}, say(broker.ErrUnsupported), store.Outcome{State: store.Failed, Class: store.ClassInvalid, Holds: true}},
+		"expired":     {strict, store.Row{}, errExpired, store.Outcome{State: store.Failed, Class: store.ClassExpired}},
 		"refused": {
 			again,
 			store.Row{Refusals: 1},
@@ -173,6 +161,28 @@ func TestDecide_saysThatAFailedRowMayHaveArrived(t *testing.T) {
 		o := decide(Route{Refusals: 1}, &store.Row{Unknowns: c.unknowns}, c.confirmed, c.err)
 		if strings.Contains(o.Error, "some queues may have it") != c.want {
 			t.Errorf("%+v: %q", c, o.Error)
+		}
+	}
+}
+
+func TestDecide_which_failed_row_blocks_its_key(t *testing.T) {
+	overtaken := map[string]string{store.HeaderOvertaken: "true"}
+	for name, test := range map[string]struct {
+		route   Route
+		headers map[string]string
+		err     error
+		blocks  bool
+	}{
+		"by default":            {Route{}, nil, broker.ErrConfig, true},
+		"expired":               {Route{}, nil, errExpired, false},
+		"may be overtaken":      {Route{Overtake: true}, nil, broker.ErrConfig, false},
+		"was overtaken":         {Route{}, overtaken, broker.ErrConfig, false},
+		"was overtaken, strict": {Route{Strict: true}, overtaken, broker.ErrConfig, true},
+		"was published before":  {Route{}, map[string]string{store.HeaderRepublished: "1"}, broker.ErrConfig, false},
+	} {
+		row := store.Row{Entry: store.Entry{OrderingKey: "k", Headers: test.headers}}
+		if got := decide(test.route, &row, 0, test.err); got.State != store.Failed || got.Holds != test.blocks {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }

@@ -286,8 +286,14 @@ func (p *partition) claim(n, room int, choose func(*entry) choice) (claimed []*e
 		}
 	}
 	p.isCrowded = p.isCrowded || hasSkipped && (!isAtEnd || p.isBufferFull)
+	p.dropClaimed(afterLastClaimed, skipped)
+	return claimed
+}
+
+// dropClaimed takes the first n waiting records into the ledger, and leaves only the skipped ones of them waiting.
+func (p *partition) dropClaimed(n int, skipped []*entry) {
 	// Skipped records become open too, or the ledger would show them as settled.
-	for _, e := range p.waiting[:afterLastClaimed] {
+	for _, e := range p.waiting[:n] {
 		if e.offset >= p.next {
 			p.enter(e)
 		}
@@ -297,10 +303,9 @@ func (p *partition) claim(n, room int, choose func(*entry) choice) (claimed []*e
 	}
 	// Drop the claimed records, and keep the skipped ones at the front. After the cut, just as many cleared places are
 	// left as there are skipped records.
-	clear(p.waiting[:afterLastClaimed])
-	p.waiting = p.waiting[afterLastClaimed-len(skipped):]
+	clear(p.waiting[:n])
+	p.waiting = p.waiting[n-len(skipped):]
 	copy(p.waiting, skipped)
-	return claimed
 }
 
 // enter moves the ledger's end past e, which becomes open or joins its tail.

@@ -136,43 +136,13 @@ const (
 // busy ones until half of the records are gone. It counts only the records that the ledger could list, because in a full
 // buffer every key has many.
 func (p *partition) fold(room int, use func(*entry) keyUse) (folded bool) {
-	type backlog struct {
-		hash  uint64
-		from  int64
-		count int
-		use   keyUse
-	}
 	nearest := p.waiting[:min(len(p.waiting), room/2)]
-	byHash := map[uint64]*backlog{}
-	for _, e := range nearest {
-		if e.key == "" || p.tailOf(e) != nil {
-			continue
-		}
-		b := byHash[e.tailHash()]
-		if b == nil {
-			b = &backlog{hash: e.hash, use: use(e)}
-			byHash[e.hash] = b
-		}
-		if e.mustStayOpen() || e.offset < p.expiring {
-			b.count = 0             // a tail has all records from its start on, so it must begin after this one
-			if e.offset >= p.next { // and none can begin beyond the ledger's end
-				b.use = keyIdle
-			}
-			continue
-		}
-		if b.count++; b.count == 1 {
-			b.from = e.offset
-		}
-	}
-	largestFirst := slices.SortedFunc(maps.Values(byHash), func(a, b *backlog) int {
-		return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.from, b.from))
-	})
 	fewest := minTail
 	if p.isBufferFull { // of a few large records
 		fewest = 1
 	}
 	gone := 0
-	for _, b := range largestFirst {
+	for _, b := range p.backlogsOf(nearest, use) {
 		isWanted := b.use == keyBlocked || b.use == keyBusy && gone < len(nearest)/2
 		fits := p.tails[b.hash] != nil || (len(p.tails)+1)*tailSize <= room*3/4 // the rest is for the records that block them
 		if b.count < fewest || !isWanted || !fits {
@@ -194,6 +164,42 @@ func (p *partition) fold(room int, use func(*entry) keyUse) (folded bool) {
 	return folded
 }
 
+// tailCandidate is the run of a key's waiting records that could become a tail.
+type tailCandidate struct {
+	hash  uint64
+	from  int64
+	count int
+	use   keyUse
+}
+
+// backlogsOf returns the backlog of each key in records, the largest first.
+func (p *partition) backlogsOf(records []*entry, use func(*entry) keyUse) []*tailCandidate {
+	byHash := map[uint64]*tailCandidate{}
+	for _, e := range records {
+		if e.key == "" || p.tailOf(e) != nil {
+			continue
+		}
+		b := byHash[e.tailHash()]
+		if b == nil {
+			b = &tailCandidate{hash: e.hash, use: use(e)}
+			byHash[e.hash] = b
+		}
+		if e.mustStayOpen() || e.offset < p.expiring {
+			b.count = 0             // a tail has all records from its start on, so it must begin after this one
+			if e.offset >= p.next { // and none can begin beyond the ledger's end
+				b.use = keyIdle
+			}
+			continue
+		}
+		if b.count++; b.count == 1 {
+			b.from = e.offset
+		}
+	}
+	return slices.SortedFunc(maps.Values(byHash), func(a, b *tailCandidate) int {
+		return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.from, b.from))
+	})
+}
+
 // beginTail makes the key's records from an offset on a tail, with those of the tail that it may have already.
 func (p *partition) beginTail(hash uint64, from int64) {
 	t := &tail{scanned: from, end: from}
@@ -213,24 +219,13 @@ func (p *partition) reopen(room int, isBlocked func(*entry) bool) (needsReader b
 	if len(p.tails) == 0 || len(p.expected) > 0 || p.revoking { // an expected record may come before a tail
 		return false
 	}
-	open, blocked := map[uint64]int{}, map[uint64]bool{}
-	for _, e := range p.open {
-		if !e.settled && p.tails[e.tailHash()] != nil {
-			open[e.hash]++
-			blocked[e.hash] = blocked[e.hash] || isBlocked(e)
-		}
-	}
+	open, blocked := p.openAheadOfTails(isBlocked)
 	used, _ := p.ledgerSize()
 	// Half of the room stays for other keys, however many tails there are.
 	widest := min(max((room-len(p.tails)*tailSize)/2/reopenedSize/len(p.tails), 1), maxWindow)
 	for _, hash := range slices.Sorted(maps.Keys(p.tails)) {
 		t := p.tails[hash]
-		switch {
-		case blocked[hash]:
-			t.window = 0
-		case open[hash] == 0 && (t.window == 0 || len(t.fetched) > 0):
-			t.window = min(max(2*t.window, 2), widest)
-		}
+		t.resizeWindow(blocked[hash], open[hash], widest)
 		for n := open[hash]; n < t.window && len(t.fetched) > 0 && used+reopenedSize <= room; n++ {
 			p.reopenFirst(t)
 			used += reopenedSize
@@ -243,6 +238,28 @@ func (p *partition) reopen(room int, isBlocked func(*entry) bool) (needsReader b
 		}
 	}
 	return needsReader
+}
+
+// openAheadOfTails counts the open records of each key with a tail, and says which of those keys are blocked.
+func (p *partition) openAheadOfTails(isBlocked func(*entry) bool) (open map[uint64]int, blocked map[uint64]bool) {
+	open, blocked = map[uint64]int{}, map[uint64]bool{}
+	for _, e := range p.open {
+		if !e.settled && p.tails[e.tailHash()] != nil {
+			open[e.hash]++
+			blocked[e.hash] = blocked[e.hash] || isBlocked(e)
+		}
+	}
+	return open, blocked
+}
+
+// resizeWindow closes the window of a blocked key, and widens that of one whose open records are all done.
+func (t *tail) resizeWindow(isBlocked bool, open, widest int) {
+	switch {
+	case isBlocked:
+		t.window = 0
+	case open == 0 && (t.window == 0 || len(t.fetched) > 0):
+		t.window = min(max(2*t.window, 2), widest)
+	}
 }
 
 func (p *partition) reopenFirst(t *tail) {

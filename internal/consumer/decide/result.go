@@ -185,24 +185,37 @@ func readVerdict(err error) (r Result, found bool) {
 // Hold with the hint Outage stays Failed.
 func (r *Result) refine(err error, hint handlercall.Hint) {
 	switch {
-	// This goes by the text, which is all that arrives from a service that has called the inbox's SQL.
-	case (r.Cause == Failed || r.Cause == Held) && strings.Contains(err.Error(), errortext.OtherPlace):
+	case r.isFromOtherPlace(err):
 		*r = Result{Cause: HeldForOne, OtherPlace: true}
 	case r.Cause == Failed && hint.IsTimeout():
 		r.Cause = NoAnswer
 		r.Hung = hint == handlercall.Hung
 	case r.Cause == Failed && hint == handlercall.CutOff:
 		r.Cause = CutOff
-	case r.Cause == Held && hint == handlercall.Outage:
-		r.Cause = Outage
-	case r.Cause == Held && hint == handlercall.OneMessage:
-		r.Cause = HeldForOne
+	case r.Cause == Held:
+		r.Cause = causeOfHold(hint)
 	case r.Cause == Rejected && isMalformed(err):
 		r.Cause = Malformed
 	case r.Cause == Busy && r.After == 0 && hint == handlercall.NoHint:
 		r.Unexplained = true
 	case r.Cause == Awaited:
 		r.Ready, r.Failure = unwrapAwait(err)
+	}
+}
+
+// isFromOtherPlace goes by the text, which is all that arrives from a service that has called the inbox's SQL.
+func (r *Result) isFromOtherPlace(err error) bool {
+	return (r.Cause == Failed || r.Cause == Held) && strings.Contains(err.Error(), errortext.OtherPlace)
+}
+
+func causeOfHold(hint handlercall.Hint) Cause {
+	switch hint {
+	case handlercall.Outage:
+		return Outage
+	case handlercall.OneMessage:
+		return HeldForOne
+	default:
+		return Held
 	}
 }
 

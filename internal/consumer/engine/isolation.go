@@ -62,8 +62,21 @@ func (d *dispatcher) runIsolated(ctx context.Context) error {
 		d.pending.requeueMatching(min(suspectsAtOnce, len(d.pending)), func(*job) bool { return true })
 		d.pending.requeueMatching(1, func(j *job) bool { return !d.crashes.isSuspect(j) || d.crashes.nearParking(j) })
 	}
+	innocents, suspects, rest := d.sortPending(suspectsAtOnce)
+	d.pending = slices.Concat(innocents, suspects, rest)
+	if err := d.runPendingDownTo(ctx, len(suspects)+len(rest)); err != nil { // the innocent messages
+		return err
+	}
+	if err := d.runPendingDownTo(ctx, len(rest)); err != nil { // the suspects
+		return err
+	}
+	d.crashes.maxSuspectsAtOnce = min(2*d.crashes.maxSuspectsAtOnce, d.consumer.cfg.Concurrency)
+	return d.startFlow(ctx, flowNoPrefetch)
+}
+
+// sortPending divides the pending jobs by when they run. It requeues the suspects that must wait, where that is possible.
+func (d *dispatcher) sortPending(suspectsAtOnce int) (innocents, suspects, rest []*job) {
 	staysInOrder := d.isolatesInOrder()
-	var innocents, suspects, rest []*job
 	for i, j := range d.pending {
 		switch {
 		case staysInOrder && (len(rest) > 0 || i >= suspectsAtOnce || !d.crashes.isSuspect(j)):
@@ -80,15 +93,7 @@ func (d *dispatcher) runIsolated(ctx context.Context) error {
 			rest = append(rest, j)
 		}
 	}
-	d.pending = slices.Concat(innocents, suspects, rest)
-	if err := d.runPendingDownTo(ctx, len(suspects)+len(rest)); err != nil { // the innocent messages
-		return err
-	}
-	if err := d.runPendingDownTo(ctx, len(rest)); err != nil { // the suspects
-		return err
-	}
-	d.crashes.maxSuspectsAtOnce = min(2*d.crashes.maxSuspectsAtOnce, d.consumer.cfg.Concurrency)
-	return d.startFlow(ctx, flowNoPrefetch)
+	return innocents, suspects, rest
 }
 
 // isolatesInOrder reports whether the jobs behind the first suspects stay pending, because a requeue, or running the

@@ -162,15 +162,7 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 		return backoff.AfterFailedOpen(err), errors.Join(err, session.Close(closeCtx))
 	}
 	s.policy = c.rulesFor(s.caps)
-	// Kafka's driver stores a count before each delivery, so that a crash of the process is counted against the message.
-	// It is faster if it may store it in advance, before the message exists. A crash can then count against a message
-	// that was not running. That is harmless, unless a single crash makes a message a suspect, which must run alone.
-	if r, ok := session.(optional.Reserver); ok && decide.SuspectThreshold(s.policy) > 1 {
-		r.AllowReservations()
-	}
-	if r, ok := session.(optional.ParkedRenewer); ok {
-		r.RenewParked(s.mayDiscardAsSecret)
-	}
+	s.enableDriverExtras()
 	s.singleActive = newSingleActiveRules(c, s.caps) // for a queue that delivers to one consumer at a time
 	began := time.Now()
 	err = s.serve(ctx, cancelHandlers)
@@ -178,6 +170,19 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 		c.emit(Event{Kind: EventWarning, Err: err, Text: "the session was not closed cleanly; unsettled messages go back to the broker"})
 	}
 	return backoff.AfterSession(err, time.Since(began)), err
+}
+
+// enableDriverExtras turns on what only some drivers do.
+func (s *consumerSession) enableDriverExtras() {
+	// Kafka's driver stores a count before each delivery, so that a crash of the process is counted against the message.
+	// It is faster if it may store it in advance, before the message exists. A crash can then count against a message
+	// that was not running. That is harmless, unless a single crash makes a message a suspect, which must run alone.
+	if r, ok := s.driver.(optional.Reserver); ok && decide.SuspectThreshold(s.policy) > 1 {
+		r.AllowReservations()
+	}
+	if r, ok := s.driver.(optional.ParkedRenewer); ok {
+		r.RenewParked(s.mayDiscardAsSecret)
+	}
 }
 
 // declareWhenPermitted repeats a refused declaration until it succeeds or ctx ends.

@@ -375,21 +375,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	c.Host = hostname()
 	c.Release = broker.CutText(j.session.consumer.cfg.Release, maxTypeOrRelease)
 	if j.err != nil {
-		text, cause := errortext.Of(j.err)
-		// A message that meets an outage again within a minute of FailedAt spends no second hold. So a release that
-		// spends none must keep FailedAt, or it would extend that minute.
-		if d.Fate != broker.FateRelease || d.Lap != j.facts.Lap {
-			c.FailedAt = now
-		}
-		c.Error, c.ErrorSHA256 = errortext.Cut(text, errortext.MaxText)
-		c.Cause, _ = errortext.Cut(cause, errortext.MaxText)
-		c.Type = broker.CutText(errortext.TypeName(j.err), maxTypeOrRelease)
-		// With a single attempt, the counts cannot show that a message is held after its last one, so a header says it.
-		c.Exhausted = d.Exhausted && d.Attempt == 1
-		c.Failures = min(c.Failures, math.MaxInt32-1) + 1 // a reader accepts no higher count
-		if c.FirstError == "" {
-			c.FirstError, _ = errortext.Cut(fingerprint.CauseWithin(text, maxFirstError), maxFirstError)
-		}
+		j.describeFailure(&c, now)
 	}
 	if j.facts.Secret {
 		sensitive.Mark(&c, j.fingerprint()) // hides the errors, which may quote the body
@@ -415,4 +401,24 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	}
 	j.captureID = c.ID
 	return &c
+}
+
+// describeFailure writes j's error into its failure headers.
+func (j *job) describeFailure(c *broker.Capture, now time.Time) {
+	d := j.decision
+	text, cause := errortext.Of(j.err)
+	// A message that meets an outage again within a minute of FailedAt spends no second hold. So a release that
+	// spends none must keep FailedAt, or it would extend that minute.
+	if d.Fate != broker.FateRelease || d.Lap != j.facts.Lap {
+		c.FailedAt = now
+	}
+	c.Error, c.ErrorSHA256 = errortext.Cut(text, errortext.MaxText)
+	c.Cause, _ = errortext.Cut(cause, errortext.MaxText)
+	c.Type = broker.CutText(errortext.TypeName(j.err), maxTypeOrRelease)
+	// With a single attempt, the counts cannot show that a message is held after its last one, so a header says it.
+	c.Exhausted = d.Exhausted && d.Attempt == 1
+	c.Failures = min(c.Failures, math.MaxInt32-1) + 1 // a reader accepts no higher count
+	if c.FirstError == "" {
+		c.FirstError, _ = errortext.Cut(fingerprint.CauseWithin(text, maxFirstError), maxFirstError)
+	}
 }

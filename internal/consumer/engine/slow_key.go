@@ -61,11 +61,7 @@ func (k *keyQueues) backlog(s *consumerSession, flow int) keyBacklog {
 // handlers. It waits until the flow is full: then no message is in transit, which could lose its position at the pause.
 func (d *dispatcher) slowKeyFillsFlow() bool {
 	c, s := d.consumer, d.session
-	if c.keys == nil || d.mode != flowNoPrefetch || len(c.slots.Free) == 0 {
-		return false
-	}
-	// A pause would hand the queue over, or spend deliveries. A broker with keys of its own holds back their messages.
-	if s.singleActive.pauseHandsOver() || s.caps.Attempts || s.caps.Order == broker.OrderKey {
+	if c.keys == nil || d.mode != flowNoPrefetch || len(c.slots.Free) == 0 || !s.mayFetchPastKey() {
 		return false
 	}
 	b := c.keys.backlog(s, d.flow)
@@ -79,6 +75,12 @@ func (d *dispatcher) slowKeyFillsFlow() bool {
 		return true
 	}
 	return b.measured && b.perJob*time.Duration(b.jobs+d.prefetch) < c.timeouts.prefetchWaitLimit()
+}
+
+// mayFetchPastKey is false where a pause would hand the queue over, or spend deliveries. A broker with keys of its own
+// holds back their messages itself.
+func (s *consumerSession) mayFetchPastKey() bool {
+	return !s.singleActive.pauseHandsOver() && !s.caps.Attempts && s.caps.Order != broker.OrderKey
 }
 
 // fetchPastSlowKey takes one more message for each handler.

@@ -31,10 +31,7 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	if i := slices.IndexFunc(a.Plans, func(p failures.Plan) bool { return planCovers(&p, g) }); i >= 0 {
 		return ForPlan(&a.Plans[i])
 	}
-	if strings.HasPrefix(g.Title, sensitive.HiddenError) {
-		return Advice{Do: "Fix the cause, and then discard them", Because: "They match sensitive_keys, so they are never sent again.", Futile: true}
-	}
-	if advice, applies := ForInbox(g.Title); applies {
+	if advice, applies := byTitle(g.Title); applies {
 		return advice
 	}
 	e := a.gatherEvidence(g)
@@ -60,6 +57,14 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 		}
 	}
 	return a.withRollbackObjection(e, g).advise()
+}
+
+// byTitle returns the advice for a group whose error is Holdfast's own.
+func byTitle(title string) (advice Advice, applies bool) {
+	if strings.HasPrefix(title, sensitive.HiddenError) {
+		return Advice{Do: "Fix the cause, and then discard them", Because: "They match sensitive_keys, so they are never sent again.", Futile: true}, true
+	}
+	return ForInbox(title)
 }
 
 // withRollbackObjection adds to e what the queue's history says against a rollback. It reads that history only if the

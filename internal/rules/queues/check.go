@@ -231,7 +231,11 @@ func (c *checker) checkReplay() {
 	if c.to.Compacted {
 		c.add(Risk{Code: Compacted, Level: Note})
 	}
-	msg := &move.Message
+	c.checkReplayedMessage()
+}
+
+func (c *checker) checkReplayedMessage() {
+	msg := &c.move.Message
 	if msg.Unreachable != "" {
 		c.add(Risk{Code: Unreachable, Level: Refuse, OfMessage: true, Detail: msg.Unreachable})
 	}

@@ -139,6 +139,13 @@ func (r *stateRules) fallback() finding {
 		return finding{state: Unknown, reason: onlyFailuresText}
 	case s.Backlog > 0:
 		return r.fallbackWithBacklog()
+	}
+	return r.fallbackWithoutBacklog()
+}
+
+func (r *stateRules) fallbackWithoutBacklog() finding {
+	s := r.status
+	switch {
 	case s.BehindKey > 0:
 		return finding{state: Idle, reason: "It has only messages that will be tried again, and later ones of their keys"}
 	case s.Retrying > 0 || s.Held > 0:

@@ -117,18 +117,19 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 		return err
 	}
 	expected := step.expected + retrying.expected
-	switch {
-	case expected == 0 && len(selection.IDs) > 0:
-		return reporter.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
-	case expected == 0 && !hasHeld:
-		return reporter.finish(triage.Outcome{}, nil)
-	case hasHeld:
+	if expected == 0 {
+		if len(selection.IDs) > 0 {
+			return reporter.ensureJSONResult(queuesession.NoSuchMessage(selection.IDs))
+		}
+		if !hasHeld {
+			return reporter.finish(triage.Outcome{}, nil)
+		}
+	}
+	if hasHeld {
 		preview.print()
 		r.Notef("%s: moving %s held messages back to %s", hold.Queue, step.describeCount(depth, reporter.hidden), source)
 	}
-	if retrying.expected > 0 {
-		r.Notef("%s: ending the wait of %s", source, textfmt.Count(retrying.expected, "retrying message"))
-	}
+	noteRetrying(r, source, retrying)
 	// Check that the source can take so many messages.
 	if err := checker.Expect(ctx, source, expected); err != nil {
 		return reporter.ensureJSONResult(err)
@@ -140,13 +141,27 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 	if hasHeld {
 		outcome, err = checker.Resume(ctx, driver, hold, source, reporter.withProgress(step.Bounds, step.expected))
 	}
-	if retrying.expected > 0 && err == nil {
-		var woken triage.Outcome
-		woken, err = checker.Resume(ctx, driver, retrying.Place, source, retrying.Bounds)
-		outcome.Add(triage.Outcome{Total: woken.Moved + woken.Failed + woken.Refused, Moved: woken.Moved, Failed: woken.Failed, Refused: woken.Refused})
+	if err == nil {
+		err = wakeRetrying(ctx, checker, driver, source, retrying, &outcome)
 	}
 	err = reporter.finish(outcome, err)
 	return addLimitAdvice(err, f.selector.Limit, outcome.Moved)
+}
+
+func noteRetrying(r *cmdutil.Runtime, source string, retrying moveStep) {
+	if retrying.expected > 0 {
+		r.Notef("%s: ending the wait of %s", source, textfmt.Count(retrying.expected, "retrying message"))
+	}
+}
+
+// wakeRetrying ends the wait of the messages that countRetrying has found, and adds them to outcome.
+func wakeRetrying(ctx context.Context, checker *moves.Checker, driver app.Broker, source string, retrying moveStep, outcome *triage.Outcome) error {
+	if retrying.expected == 0 {
+		return nil
+	}
+	woken, err := checker.Resume(ctx, driver, retrying.Place, source, retrying.Bounds)
+	outcome.Add(triage.Outcome{Total: woken.Moved + woken.Failed + woken.Refused, Moved: woken.Moved, Failed: woken.Failed, Refused: woken.Refused})
+	return err
 }
 
 // countRetrying returns the step for the messages that wait in place for a retry. It gets what the step for the held

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const (
@@ -371,5 +372,21 @@ func TestInPlace_the_note_has_no_body_and_no_error_of_a_secret(t *testing.T) {
 		s.run(testenv.ExitUsage, "park $Q $T-0@0 --yes", "sensitive_keys", "holdfast resume")
 		s.records(s.parked, 0)
 		s.awaitDepth(k.hold, 1)
+	})
+}
+
+func TestInPlace_a_discard_with_a_store_says_to_park_a_retrying_record(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		k := s.blockKey(retriesForLong)
+		s.serve("queues: ['$Q']", 0)
+		var id string
+		_, err := triage.List(s.Context(), s.driver, triage.Place{Queue: k.retry}, triage.ListOptions{}, func(m *broker.Stored) error {
+			id = triage.Name(m)
+			return nil
+		})
+		s.must(err)
+		s.run(testenv.ExitIncomplete, "discard $Q --yes --why test --id "+id, "holdfast park", "$T-0@0", "!no failed message fits")
+		s.run(testenv.ExitIncomplete, "discard $Q --id unknown --yes --why test", "no failed message fits", "!holdfast park")
+		s.awaitDepth(k.retry, 1)
 	})
 }

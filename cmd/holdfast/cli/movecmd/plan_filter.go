@@ -28,6 +28,9 @@ func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter,
 		return "", s.request.noPlanReason
 	}
 	if !s.hasMatches() {
+		if why := s.whyRetryingStays(ctx); why != "" {
+			return "", why
+		}
 		return "", "no failed message fits. To see what the store has: " + store.Command("messages", inQueues.And("state", "all"))
 	}
 

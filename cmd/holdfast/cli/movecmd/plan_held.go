@@ -1,6 +1,7 @@
 package movecmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -53,6 +55,29 @@ func (s *storeSearch) findHolds(ctx context.Context) (warnings queuesession.Noti
 		}
 	}
 	return warnings
+}
+
+// whyRetryingStays explains a discard that selects no stored message, but a record that waits in place for a retry. It
+// returns "" if there is none.
+func (s *storeSearch) whyRetryingStays(ctx context.Context) (why string) {
+	lister, can := resolve.Unwrap(s.Driver).(queues.InPlaceLister)
+	if !can || s.request.action.Kind != failures.Discard {
+		return ""
+	}
+	options := triage.ListOptions{Select: s.selection}
+	options.Select.Found = nil // The record is not discarded, so its --id does not count as found.
+	for _, source := range s.request.sources {
+		_, retry := lister.InPlaceQueues(source)
+		// An error is ignored, because this only improves the text of a refusal.
+		_, _ = triage.List(ctx, s.Driver, triage.Place{Queue: retry}, options, func(m *broker.Stored) error {
+			why = cmp.Or(why, m.InPlace)
+			return nil
+		})
+		if why != "" {
+			return "a selected message is not in the store: " + why
+		}
+	}
+	return ""
 }
 
 // idsThatName returns those values of --id that select m.

@@ -154,6 +154,7 @@ var operations = map[string]operationSpec{
 	"POST /plans/dry-run":              {"dryRunPlan", []string{"kind"}},
 	"POST /messages/{number}/dry-run":  {id: "dryRunEditPlan"},
 	"GET /plans/{plan}":                {id: "getPlan"},
+	"GET /plans/{plan}/superseded":     {id: "getPlanSuperseded"},
 	"POST /plans/{plan}/start":         {id: "startPlan"},
 	"POST /plans/{plan}/after-release": {id: "startPlanAfterRelease"},
 	"POST /releases":                   {"announceRelease", []string{"queue", "release"}},

@@ -46,6 +46,8 @@ type planPage struct {
 	All        bool             `json:"-"` // the user has asked for all Items
 	MayOperate bool             `json:"-"`
 	UndoUntil  time.Time        `json:"-"` // zero unless it is a discard that can still be undone
+
+	superseded supersededNotice
 }
 
 func showPlan(rc *requestContext) (page planPage, err error) {
@@ -84,6 +86,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		return page, err
 	}
 	if p.Stage == failures.Ready || p.Stage == failures.Asked { // it waits for its start, or for an approval
+		page.addSuperseded(rc)
 		if page.FirstBody, err = rc.scopedStore.Plans.FirstBody(rc.ctx, p.ID); err != nil {
 			return page, err
 		}
@@ -144,8 +147,11 @@ func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.Mal
 // RetryTerms says how long a plan that repeats its trial goes on by itself.
 func (page planPage) RetryTerms() string { return advice.RetryTerms(page.Plan) }
 
-// AcceptableRisks returns the codes of the risks that would stop the plan, and that a user may accept.
+// AcceptableRisks returns the codes of the risks that would stop the plan or leave messages, and that a user may accept.
 func (page planPage) AcceptableRisks() (codes []queues.Code) {
+	if page.superseded.Count > 0 {
+		codes = append(codes, queues.Superseded)
+	}
 	for _, r := range page.Plan.Risks(page.Status) {
 		if r.Level == queues.Refuse && r.Code.Acceptable() && !slices.Contains(codes, r.Code) {
 			codes = append(codes, r.Code)

@@ -42,6 +42,7 @@ type draftPage struct {
 	Held           failures.HeldCount // the held messages that it takes
 	QueuesWithHeld []queueStatus      // its queues that have held messages, if it leaves those alone
 	Origin         questionOrigin
+	Superseded     supersededNotice
 
 	// Unread is only set on a temporary copy. It has the failure queues with messages that the copy lacks.
 	Unread []unreadQueue
@@ -108,6 +109,9 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	page.Selects = page.Filter.Describe(status.At)
 	if err == nil {
 		err = rc.addHeld(&page.groupList, s.advisor.WithFilter(page.Filter), page.Held)
+	}
+	if err == nil {
+		page.addSuperseded(rc)
 	}
 	page.TakesMalformed = rc.params.flag("malformed") || page.HasOnlyMalformed()
 	page.addCautions(s.queues)
@@ -188,7 +192,7 @@ func (page draftPage) StartsAtOnce() bool {
 	isPlanned := slices.ContainsFunc(page.Failures, advisedGroup.isPlanned)
 	isPlain := page.Kind == failures.Replay && !page.Edit && !page.IncludesSent
 	isCountExact := !page.Messages.More && !isPlanned // another plan would keep some of the messages
-	return isPlain && isCountExact && !page.Policy.Approval
+	return isPlain && isCountExact && !page.Policy.Approval && page.Superseded.Count == 0
 }
 
 // Target returns the queue to which all the messages go, or "" if they go to several or that is not known.
@@ -229,13 +233,14 @@ func (page draftPage) IsNarrowed() bool {
 // leaves out the messages that have such a risk. If Holdfast has parked all the messages, the form offers only the risks
 // of overflowing the queue's length limit and, on Kafka, of running after later records of a key.
 func (page draftPage) MessageRisks() []queues.Code {
+	codes := []queues.Code{queues.Overflow}
 	if page.HasDeadLetters {
-		return queues.AcceptableOfMessage()
+		codes = queues.AcceptableOfMessage()
+	} else if page.hasKeyOrder {
+		codes = append(codes, queues.Superseded)
 	}
-	if page.hasKeyOrder {
-		return []queues.Code{queues.Overflow, queues.Superseded}
-	}
-	return []queues.Code{queues.Overflow}
+	hasOwnBox := func(code queues.Code) bool { return code == queues.Superseded && page.Superseded.Count > 0 }
+	return slices.DeleteFunc(codes, hasOwnBox)
 }
 
 // questionOrigin is the page on which the user has pressed the button: that of a queue, or that of a group. Both may be

@@ -32,11 +32,14 @@ func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
 	if err != nil {
 		return failures.DryRun{}, err
 	}
-	var brokers []failures.DryRunBroker
+	return rc.scopedStore.Plans.DryRun(rc.ctx, r, rc.dryRunBrokers()...)
+}
+
+func (rc *requestContext) dryRunBrokers() (brokers []failures.DryRunBroker) {
 	for _, b := range rc.Brokers {
 		brokers = append(brokers, failures.DryRunBroker{Name: b.Name, Driver: b.Driver, Rules: b.Rules})
 	}
-	return rc.scopedStore.Plans.DryRun(rc.ctx, r, brokers...)
+	return brokers
 }
 
 // readWithOptions returns the whole request. If an option needs an admin, it also narrows rc.scopedStore to the queues

@@ -115,6 +115,7 @@ func messageRoutes() []route {
 		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from", "size").withPage("plan"),
 		newRoute("GET /plans/{plan}/messages.csv", Reader, planItemsCSV, "What became of its messages, as CSV", "all"),
 		newRoute("GET /plans/{plan}/body", Operator, showPlanBody, "The body of its edit or answer, without hidden values").onlyAPI(),
+		newRoute("GET /plans/{plan}/superseded", Operator, showSuperseded, "How many Kafka records a replay that has not started would leave as superseded").onlyAPI(),
 		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan; no_trial continues a stopped replay despite failures", "why", "no_trial", "accept_overflow", "accept_risk"),
 		newRoute("POST /plans/{plan}/after-release", Operator, startAfterRelease, "Start a replay after the next release of its consumer", "why", "accept_overflow", "accept_risk"),
 		newRoute("POST /plans/{plan}/keep-trying", Operator, keepTrying, "Start a replay that repeats its trial, and takes later failures too",

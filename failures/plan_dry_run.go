@@ -12,7 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-const dryRunOperation = "making a dry run"
+const (
+	dryRunOperation = "making a dry run"
+	dryRunPlanID    = -1 // not 0, which is the plan id of each message that no plan has touched
+)
 
 // DryRun says what a plan would do now.
 type DryRun struct {
@@ -55,15 +58,8 @@ func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) 
 	if err != nil {
 		return DryRun{}, err
 	}
-	pb.ID = -1 // not 0, which is the plan id of each message that no plan has touched
-	d := &dryRun{builder: pb, storedBytes: map[int]int64{}, missing: map[int]bool{}}
-	d.publisher = &batchPublisher{
-		actionBuilder: pb.actionBuilder, sender: storeSender{}, db: ps.db, brokers: map[string]*Broker{}, checkers: map[string]*moves.Checker{},
-		dryWarn: func(r Risk) { d.warn(r.Text()) },
-	}
-	for _, b := range brokers {
-		d.publisher.brokers[b.Name] = &Broker{Name: b.Name, Driver: scanOnlyDriver{Sifter: b.Driver}, Rules: b.Rules}
-	}
+	pb.ID = dryRunPlanID
+	d := newDryRun(pb, brokers)
 	pb.dry = d
 	if err := pb.build(ctx, Act{}); err != nil {
 		return DryRun{}, err
@@ -88,6 +84,28 @@ type dryRun struct {
 	storedBytes map[int]int64 // the size of the messages with their headers, by target index
 	missing     map[int]bool  // whether the queue does not exist, by target index
 	result      DryRun
+	superseded  Superseded // what the checks of single messages have found of that risk
+}
+
+func newDryRun(pb *planBuilder, brokers []DryRunBroker) *dryRun {
+	d := &dryRun{builder: pb, storedBytes: map[int]int64{}, missing: map[int]bool{}}
+	d.publisher = &batchPublisher{
+		actionBuilder: pb.actionBuilder, sender: storeSender{}, db: pb.db, brokers: map[string]*Broker{}, checkers: map[string]*moves.Checker{},
+		dryWarn: func(r Risk) { d.warn(r.Text()) },
+	}
+	for _, b := range brokers {
+		d.publisher.brokers[b.Name] = &Broker{Name: b.Name, Driver: scanOnlyDriver{Sifter: b.Driver}, Rules: b.Rules}
+	}
+	return d
+}
+
+// reaches reports whether the dry run can ask a broker. If not, it notes that as the reason for unchecked messages.
+func (d *dryRun) reaches(brokerName string) bool {
+	isThere := d.publisher.brokers[brokerName] != nil
+	if !isThere && d.superseded.WhyUnchecked == "" {
+		d.superseded.WhyUnchecked = "there is no connection to the broker " + brokerName
+	}
+	return isThere
 }
 
 func (d *dryRun) warn(text string) {
@@ -131,10 +149,11 @@ func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 		d.storedBytes[it.target] += int64(it.storedBytes)
 		brokerName := d.builder.Targets[it.target].Broker
 		m, there := messages[it.seq]
-		if !there || d.publisher.brokers[brokerName] == nil {
+		if !there || !d.reaches(brokerName) {
 			continue
 		}
 		_, _, err := d.publisher.checkedAction(ctx, brokerName, m, m.Stored)
+		d.superseded.record(err)
 		if err == nil {
 			err = d.checkExists(ctx, it.target)
 		}

@@ -95,11 +95,11 @@ func (s *site) awaitDone(v *service, n int) {
 }
 
 // serve starts a failure store on these queues or dead_letters, and waits until it has read n messages.
-func (s *site) serve(sources string, n int) (stop func()) {
+func (s *site) serve(sources string, n int, flags ...string) (stop func()) {
 	s.Helper()
 	s.write("serve.yaml", "store: {url: 'sqlite:store.db'}\nreceipt_queue: main\nbrokers: {default: {namespace: "+s.name+", "+sources+"}}\n")
 	s.run(testenv.ExitOK, "serve --config serve.yaml --check")
-	stop = s.start("serve --config serve.yaml --log-level warn --listen " + testenv.FreeAddress(s))
+	stop = s.start("serve --config serve.yaml --log-level warn --listen " + testenv.FreeAddress(s) + " " + strings.Join(flags, " "))
 	s.env = append(s.env, "HOLDFAST_STORE=sqlite:store.db")
 	s.eventually("the store has read them", func() bool {
 		out, _ := s.try("messages --output json")

@@ -36,15 +36,8 @@ func (c *planCommands) start() *cobra.Command {
 		if risk, lacksYes := v.unconfirmedLimits(); lacksYes && !slices.Contains(options.AcceptRisks, string(risk.Code)) {
 			return &moves.RefusedError{Risk: risk}
 		}
-		// Print the warnings before the question: the preview may have come before serve had checked the target queues.
-		if v.StdinTerminal && !v.Yes {
-			details, err := v.Plans.Details(ctx, &v.Plan, &v.Snapshot)
-			if err != nil {
-				return err
-			}
-			for _, w := range details.Warnings {
-				v.Warnf("%s", w)
-			}
+		if err := v.warnBeforeStart(ctx, &options); err != nil {
+			return err
 		}
 		if err := v.Confirm(ctx, "Start %s (%s: %q)%s?", v.name(), v.Plan.Author, v.Plan.Why, conditions); err != nil {
 			return err
@@ -63,6 +56,25 @@ func (c *planCommands) start() *cobra.Command {
 	cmd.MarkFlagsMutuallyExclusive("after-release", "despite-failures")
 	cmd.MarkFlagsMutuallyExclusive("after-release", "wait")
 	return cmd
+}
+
+// warnBeforeStart prints the warnings before the question: the preview may have come before serve had checked the target
+// queues. It fails if the plan would send nothing.
+func (v *View) warnBeforeStart(ctx context.Context, options *storebackend.StartOptions) error {
+	if v.StdinTerminal && !v.Yes {
+		details, err := v.Plans.Details(ctx, &v.Plan, &v.Snapshot)
+		if err != nil {
+			return err
+		}
+		for _, w := range details.Warnings {
+			v.Warnf("%s", w)
+		}
+	}
+	if slices.Contains(options.AcceptRisks, string(queues.Superseded)) {
+		return nil
+	}
+	v.warnOfSuperseded(ctx, &cmdutil.ManagementFlags{})
+	return v.refuseIfAllSuperseded(options.Schedule)
 }
 
 // confirmationAcceptsOverflow reports whether the person, by confirming the start, has also accepted that the replay
@@ -95,6 +107,7 @@ func (v *View) confirmedRisks() []string {
 func (c *planCommands) approve() *cobra.Command {
 	var hash string
 	cmd := c.withWhyFlag(c.withWaitFlag(c.commandOnPlan("approve PLAN", "Approve someone else's plan, which starts it", func(ctx context.Context, v *View, _ []string) error {
+		v.warnOfSuperseded(ctx, &cmdutil.ManagementFlags{})
 		// The store demands the plan's hash, which proves that the approver has seen exactly this plan.
 		if hash == "" && v.Plan.Stage == failures.Asked {
 			if err := v.show(ctx); err != nil {

@@ -102,10 +102,23 @@ func groupTitles(ctx context.Context, session *storesession.Session, result *fai
 	return titles
 }
 
-// computeDryRun runs the dry run in the store. To check the target queues of a replay, that needs their broker. A
-// console has its own connections, but a database has none. So this opens the command's broker, if the store takes
-// messages from it.
+// computeDryRun runs the dry run in the store. To check the target queues of a replay, that needs their broker.
 func computeDryRun(ctx context.Context, session *storesession.Session, request failures.Request, management *cmdutil.ManagementFlags) (result failures.DryRun, err error) {
+	if request.Kind != failures.Replay {
+		return session.Plans.DryRun(ctx, request)
+	}
+	run := func(brokers ...failures.DryRunBroker) { result, err = session.Plans.DryRun(ctx, request, brokers...) }
+	if openErr := withDryRunBroker(ctx, session, management, run); openErr != nil { // go on without the broker's checks
+		session.Warnf("%v", openErr)
+		run()
+	}
+	return result, err
+}
+
+// withDryRunBroker calls check with the command's broker, if the store takes messages from it, and otherwise with none.
+// A console has its own connections, so only a database needs one. If the broker cannot be opened, it returns that
+// error, and does not call check.
+func withDryRunBroker(ctx context.Context, session *storesession.Session, management *cmdutil.ManagementFlags, check func(...failures.DryRunBroker)) error {
 	// A place is a failure queue from which the store takes messages. It is on the command's broker if the URLs match, or
 	// if the command has found a marker there that serve has left (Marked).
 	isOnCommandsBroker := func(p failures.Place) bool {
@@ -115,19 +128,13 @@ func computeDryRun(ctx context.Context, session *storesession.Session, request f
 	brokerURL := session.FlagOrEnv(session.BrokerURL, cmdutil.BrokerVariables)
 	// Opening the embedded broker would start a server.
 	canOpen := placeIndex >= 0 && !strings.HasPrefix(brokerURL, "embedded:")
-	needsBroker := !session.Remote() && request.Kind == failures.Replay
-	if !canOpen || !needsBroker {
-		return session.Plans.DryRun(ctx, request)
+	if !canOpen || session.Remote() {
+		check()
+		return nil
 	}
 	const sharedParked = false
-	openErr := session.WithBroker(ctx, sharedParked, func(b app.Broker) error {
-		opened := failures.DryRunBroker{Name: session.Snapshot.Places[placeIndex].Broker, Driver: b, Rules: session.QueueRules(b, management)}
-		result, err = session.Plans.DryRun(ctx, request, opened)
-		return nil // keep the dry run's error apart from a failure to open the broker
+	return session.WithBroker(ctx, sharedParked, func(b app.Broker) error {
+		check(failures.DryRunBroker{Name: session.Snapshot.Places[placeIndex].Broker, Driver: b, Rules: session.QueueRules(b, management)})
+		return nil
 	})
-	if openErr != nil { // go on without the broker's checks
-		session.Warnf("%v", openErr)
-		return session.Plans.DryRun(ctx, request)
-	}
-	return result, err
 }

@@ -98,6 +98,7 @@ func (f *newPlanFlags) run(ctx context.Context, session *storesession.Session) (
 	if err := v.awaitTargetCheck(ctx); err != nil {
 		return err
 	}
+	v.warnOfSuperseded(ctx, &cmdutil.ManagementFlags{})
 	return v.Report(ctx, noWait)
 }
 

@@ -39,7 +39,11 @@ func (v *View) startWithRest(ctx context.Context, a *Action) (started bool, err 
 	if err := v.checkAndPreview(ctx); err != nil {
 		return false, err
 	}
+	v.warnOfSuperseded(ctx, &a.Management)
 	start := func(rest Rest) error {
+		if err := v.refuseIfAllSuperseded(a.Schedule); err != nil && rest.Messages == 0 {
+			return err
+		}
 		if err := v.confirmAndStart(ctx, a, rest); err != nil {
 			return err
 		}

@@ -26,6 +26,8 @@ type View struct {
 	previewed bool     // the preview was printed
 	warned    []string // the warnings that were printed
 
+	superseded failures.Superseded // see [View.warnOfSuperseded]
+
 	waiting planWait // bounds --wait
 }
 

@@ -84,7 +84,16 @@ func (v *View) afterStart(ctx context.Context, wait time.Duration) error {
 	if err := v.awaitReleaseCheck(ctx); err != nil {
 		return err
 	}
-	return v.Report(ctx, wait)
+	if wait > 0 {
+		return v.Report(ctx, wait)
+	}
+	if err := v.awaitFirstVerdict(ctx); err != nil {
+		return err
+	}
+	if err := v.Report(ctx, noWait); err != nil {
+		return err
+	}
+	return v.supersededError()
 }
 
 // awaitReleaseCheck concerns a plan that waits for a new release of its consumer. It gives holdfast serve a moment to

@@ -97,6 +97,9 @@ type Plans interface {
 	// DryRun says what a plan would do. A console ignores brokers, because it has its own connections.
 	DryRun(ctx context.Context, r failures.Request, brokers ...failures.DryRunBroker) (failures.DryRun, error)
 
+	// Superseded says how many messages a replay that has not started would leave as superseded. A console ignores brokers.
+	Superseded(ctx context.Context, id int64, brokers ...failures.DryRunBroker) (failures.Superseded, error)
+
 	// Details returns what a preview shows in addition to p.
 	Details(ctx context.Context, p *failures.Plan, s *Snapshot) (PlanDetails, error)
 

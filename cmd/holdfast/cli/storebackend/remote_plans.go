@@ -39,6 +39,11 @@ func (ps remotePlans) Get(ctx context.Context, id int64) (failures.Plan, error) 
 	return page.Plan, err
 }
 
+func (ps remotePlans) Superseded(ctx context.Context, id int64, _ ...failures.DryRunBroker) (found failures.Superseded, err error) {
+	err = ps.api.Get(ctx, fmt.Sprint("plans/", id, "/superseded"), nil, &found)
+	return found, err
+}
+
 func (ps remotePlans) Details(ctx context.Context, p *failures.Plan, _ *Snapshot) (PlanDetails, error) {
 	page, err := ps.getPage(ctx, p.ID, params("size", 1))
 	details := page.PlanDetails

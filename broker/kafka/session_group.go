@@ -113,6 +113,7 @@ func (s *session) join() error {
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		// The ledger must move past the control records that end transactions.
 		kgo.KeepControlRecords(),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),   // the default skips the records of a log that ends before the group's offset
 		kgo.WithHooks(&s.commits.lostAnswer, &s.fetchSizer), // these notice unanswered commits, and measure fetches
 		// These are the first limits only: fetchSizer adapts the sizes, and the dialer's connections lengthen the wait.
 		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(firstFetchBytes), kgo.FetchMaxPartitionBytes(firstFetchPartitionBytes),

@@ -26,7 +26,7 @@ type deliberateBreak struct {
 var deliberateBreaks = []deliberateBreak{
 	{"go_names", `^NewResponder is gone`, []string{"NewResponder", "Answer"}},
 	{"go_names", `^Policy.Exhausted is gone`, []string{"Policy.Exhausted", "HoldExhausted"}},
-	{"go_names", `^BatchErrors\b.* is gone`, []string{"BatchErrors", "holdfast.Fail"}},
+	{"go_names", `^(holdfast\.)?BatchErrors is gone`, []string{"BatchErrors", "holdfast.Fail"}},
 	{"commands", `--accept-charge is gone`, []string{"--accept-charge", "--allow-side-effects"}},
 	{"commands", `--health-addr is gone`, []string{"--health-addr", "--listen"}},
 	{"commands", `--ladder is gone`, []string{"--ladder", "--backoff"}},

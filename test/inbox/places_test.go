@@ -263,7 +263,7 @@ func checkWaysBack(t *testing.T, b operatorBroker, s *service, exchange string) 
 	c := startConsumer(t, b, holdfast.Policy{Ladder: []time.Duration{time.Second}}, func(ctx context.Context, m *holdfast.Message) error {
 		calls++
 		err := s.in(ctx, func(tx transaction) error {
-			_, err := inbox.Once(ctx, tx, name, inbox.ID{Message: "4711"}, func(context.Context) error { return nil })
+			_, err := inbox.Once(ctx, tx, name, inbox.ID{Message: "4711"}, func(context.Context) error { return nil }, inbox.DoneAtCommit)
 			if err == nil && calls == 3 {
 				return inbox.SetAside(ctx, tx, name, m, "later", "")
 			}

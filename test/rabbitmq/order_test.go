@@ -193,6 +193,8 @@ func TestOrder_holds_through_a_bad_deploy_and_its_rollback(t *testing.T) {
 		})
 		stop := p.startOrdered(p.url, broken)
 		testenv.Eventually(t, waitTimeout, "the first of each key is held", func() bool { return held.Load() >= keys })
+		// RabbitMQ puts returned messages behind those that an earlier consumer has returned, and that are still there.
+		testenv.Eventually(t, waitTimeout, "it has fetched the rest", func() bool { return p.depth("orders") == 0 })
 		stop()
 	}
 	defer p.startOrdered(p.url, c.config())()

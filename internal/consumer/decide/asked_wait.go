@@ -17,12 +17,13 @@ const maxRedeliveryWait = 10 * time.Minute
 func (r *Result) AsksForWait() bool { return r.Cause == Busy && r.After > 0 }
 
 // waitIsTooLong reports whether the service asks for more patience than anybody has configured.
-func (c *call) waitIsTooLong() bool {
-	var backoff time.Duration
-	for _, delay := range c.policy.Ladder {
-		backoff += delay
+func (c *call) waitIsTooLong() bool { return c.result.After > max(MaxWait, c.policy.wholeBackoff()) }
+
+func (p *Policy) wholeBackoff() (sum time.Duration) {
+	for _, delay := range p.Ladder {
+		sum += delay
 	}
-	return c.result.After > max(MaxWait, backoff)
+	return sum
 }
 
 // parkForLongWait parks a message whose wait is too long. The brake must not hold it, because it would then be called

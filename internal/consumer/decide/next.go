@@ -193,12 +193,16 @@ func (c *call) later() Decision {
 		return c.retry()
 	}
 	d := c.hold()
-	// A busy service deserves as much patience as a failing one. So where no hold is left, the backoff is still to come.
-	hasAttemptsLeft := c.facts.Attempt <= len(c.policy.Ladder)
-	if d.Fate == broker.FatePark && c.result.Cause == Busy && hasAttemptsLeft {
-		return c.retry()
+	if d.Fate == broker.FatePark && c.result.Cause == Busy && c.hasBackoffLeft() {
+		return c.retry() // a busy service deserves as much patience as a failing one
 	}
 	return d
+}
+
+// hasBackoffLeft reports whether the message would still be retried if it had got plain errors from the start.
+func (c *call) hasBackoffLeft() bool {
+	p, f := c.policy, c.facts
+	return f.Attempt <= len(p.Ladder) && (f.isNew() || c.now.Sub(f.firstAttemptAt(p, c.now)) < p.wholeBackoff())
 }
 
 // holds reports whether the handler's result asks for a hold. A busy service also causes one on the last attempt, so

@@ -110,8 +110,9 @@ func (s *orderScene) start() {
 	}
 	ctx, cancel := context.WithCancel(s.Context())
 	ended := make(chan error)
+	s.consumer = c
 	go func() { ended <- c.Run(ctx) }()
-	s.consumer, s.stop = c, func() {
+	s.stop = func() {
 		cancel()
 		if err, b := <-ended, c.Books(); err != nil || !b.Balanced() || b.InFlight != 0 {
 			s.Errorf("stopped with %v and %+v", err, b)

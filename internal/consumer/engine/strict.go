@@ -465,8 +465,17 @@ func (m *strictMessage) recordID() string {
 	return fmt.Sprintf("%x", sha256.Sum256(append(digest.body[:], digest.id...)))
 }
 
-// updateRecord lets change edit the entries of the record.
+// updateRecord lets change edit the entries of the record, and then drops those that are empty or have expired.
 func (c *strictCrashRules) updateRecord(change func(map[string]crashEntry)) error {
+	return c.rewriteRecord(func(entries map[string]crashEntry) {
+		change(entries)
+		maps.DeleteFunc(entries, func(_ string, e crashEntry) bool {
+			return e.Unfinished <= 0 && e.Retry == nil || time.Since(e.At) > crashEntryLifetime
+		})
+	})
+}
+
+func (c *strictCrashRules) rewriteRecord(change func(map[string]crashEntry)) error {
 	consumer := c.session.consumer
 	if consumer.status.snapshot().Blocked != "" {
 		// The broker accepts no publishes for now. The write would block, and each suspect would wait for its timeout.
@@ -482,9 +491,6 @@ func (c *strictCrashRules) updateRecord(change func(map[string]crashEntry)) erro
 			entries = map[string]crashEntry{}
 		}
 		change(entries)
-		maps.DeleteFunc(entries, func(_ string, e crashEntry) bool {
-			return e.Unfinished <= 0 && e.Retry == nil || time.Since(e.At) > crashEntryLifetime
-		})
 		if len(entries) == 0 {
 			return nil
 		}

@@ -96,7 +96,7 @@ func (s *strictDispatcher) loadCounts() {
 		return
 	}
 	inherited := map[string]storedRetry{}
-	err := s.crashes.updateRecord(func(entries map[string]crashEntry) {
+	err := s.crashes.rewriteRecord(func(entries map[string]crashEntry) { // an old count of crashes must still be judged
 		for id, e := range entries {
 			if e.Retry != nil && e.Retry.isValid() && time.Since(e.Retry.Due) < crashEntryLifetime {
 				inherited[id] = *e.Retry

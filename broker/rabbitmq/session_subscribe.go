@@ -114,7 +114,8 @@ func (s *session) nextTag(prefetch int) string {
 	s.maybeOverdueUpTo.CompareAndSwap(allTags, s.latestTag.Load())
 	s.prefetch = prefetch
 	name := broker.CutText(cmp.Or(s.sub.Name, s.broker.conf.Name), maxName)
-	s.tag = fmt.Sprintf("%s %d", name, s.consumerSeq)
+	// One nack for the messages of several consumers returns them in the order of their tags, which are compared as text.
+	s.tag = fmt.Sprintf("%s %06d", name, s.consumerSeq)
 	return s.tag
 }
 

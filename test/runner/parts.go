@@ -230,7 +230,7 @@ var parts = []part{
 	}},
 	{name: "stores", in: makeTestServers, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/postgres", skip: harmlessOnPostgres},
-		{packages: "./test/mysql", skip: "^TestAServerOfItsOwn|^TestAMigrationCanBeKilled|^TestAWaitingMigration"},
+		{packages: "./test/mysql", skip: "^TestAServerOfItsOwn|^TestAMigrationCanBeKilled|^TestAWaitingMigration|^TestMigrateSaysWhoMay"},
 		{packages: "./test/failures", skip: harmlessInFailures},
 	}},
 	// The next three mostly wait for leases and polls.

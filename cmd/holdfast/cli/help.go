@@ -119,7 +119,7 @@ func (p helpPage) flags(group *pflag.FlagSet) string {
 		// A line looks like "  -o, --output FORMAT   usage". Two spaces after the long name end the first column.
 		start := strings.Index(line, "--")
 		name, usage, _ := strings.Cut(line[start:], "  ")
-		name = line[:start] + name
+		name = line[:start] + strings.TrimSuffix(name, "[=true|false]") // a switch needs no value
 		if len(name) > nameWidth { // a long name gets a line of its own
 			lines = append(lines, name)
 			name = ""

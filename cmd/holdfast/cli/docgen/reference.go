@@ -144,7 +144,7 @@ func flagTable(flags *pflag.FlagSet) string {
 	table := "| flag | meaning |\n|---|---|\n"
 	for line := range strings.Lines(flags.FlagUsages()) {
 		name, usage, _ := strings.Cut(strings.TrimSpace(line), "  ")
-		table += "| `" + name + "` | " + markdownEscapes.Replace(strings.TrimSpace(usage)) + " |\n"
+		table += "| `" + strings.TrimSuffix(name, "[=true|false]") + "` | " + markdownEscapes.Replace(strings.TrimSpace(usage)) + " |\n"
 	}
 	return table
 }

@@ -138,6 +138,10 @@ type Depth struct {
 	// topic, or is empty. Like Detour, it may come with [ErrUnsupported].
 	Fanout string
 
+	// KeepsOrder says that a failed message may wait with its consumer, where no reader can see it, and that the broker
+	// does not count those. Like Detour, it may come with [ErrUnsupported].
+	KeepsOrder bool
+
 	// Charge is a text for people about the side effect of browsing this queue, such as a delivery count that comes
 	// closer to its limit, or an order that changes. It is empty if there is none.
 	Charge string

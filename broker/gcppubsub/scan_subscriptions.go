@@ -165,7 +165,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 			return total, readcost.UncountedError{Err: err} // the queue exists and can be scanned, but not counted
 		}
 		if err != nil {
-			return broker.Depth{Detour: total.Detour, Fanout: total.Fanout}, err // see describe: these are known even without a count
+			return broker.Depth{Detour: total.Detour, Fanout: total.Fanout, KeepsOrder: total.KeepsOrder}, err // see describe: these are known even without a count
 		}
 		total.Messages += part.Messages
 		total.Consumers = max(total.Consumers, part.Consumers)
@@ -198,7 +198,7 @@ func (b *Broker) describe(ctx context.Context, c *conn, src source, at scannedSu
 		return broker.Depth{Charge: at.readFacts().Effect, Approximate: true}, nil
 	}
 	other, err := b.usesAnotherClient(ctx, c, src, at.queue)
-	d := broker.Depth{Charge: browseCostSource, Approximate: true, Detour: !other}
+	d := broker.Depth{Charge: browseCostSource, Approximate: true, Detour: !other, KeepsOrder: !other && at.queue.GetEnableMessageOrdering()}
 	if other {
 		// The exception is a subscription of failed messages: Holdfast's commands and its failure store read its -back
 		// too.

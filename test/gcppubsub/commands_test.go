@@ -2,12 +2,16 @@ package gcppubsub
 
 import (
 	"bytes"
+	"context"
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -80,5 +84,16 @@ func TestCommands_find_the_messages_that_a_killed_one_had_pulled(t *testing.T) {
 	cmd.Env = []string{"HOLDFAST_BROKER=gcppubsub:" + project + "?emulator=" + s.front.addr}
 	if out, err := cmd.CombinedOutput(); err != nil || s.stored("orders") != 5 {
 		t.Errorf("%d of 5 have arrived: %v\n%s", s.stored("orders"), err, out)
+	}
+}
+
+func TestCommands_give_no_all_clear_while_a_message_is_held_in_its_place(t *testing.T) {
+	t.Parallel()
+	s, b := newOrders(t, sourceKind{ordering: true})
+	c := consumeOrders(t, b, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return holdfast.Hold(errHandler) }})
+	s.send(t, "orders", "customer-1", &broker.Message{Body: []byte("a")})
+	testenv.Eventually(t, time.Minute, "it is held", func() bool { return c.Books().Held > 0 })
+	if out := s.command(t, "parked orders", "keep an order"); strings.Contains(out, "no failed messages") {
+		t.Error(out)
 	}
 }

@@ -47,6 +47,9 @@ type Contents struct {
 	// MayHaveFailed says that failed messages may wait among WithConsumers, to keep the order of their keys.
 	MayHaveFailed bool
 
+	// HasUnseen says that consumers have messages, or may have, and that nothing shows whether they keep an order.
+	HasUnseen bool
+
 	// HasNoReader says that the name is that of a topic, or that the broker has no such queue. If a number is then
 	// Uncounted, that does not mean that a count has failed.
 	HasNoReader bool
@@ -105,6 +108,7 @@ func (c *Counter) countSource(ctx context.Context, listing queues.Listing, known
 	if err == nil && !depth.Retained { // a topic retains consumed messages, so its depth is no backlog
 		c.countWaiting(ctx, &sum, listing.Source, depth)
 	}
+	sum.MayHaveFailed = sum.MayHaveFailed || depth.KeepsOrder
 	for _, q := range listing.Queues {
 		if listing.HasOnlyCopies(q) { // another queue has the same dead letters
 			continue
@@ -153,12 +157,15 @@ func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string
 		sum.BehindKey = totals.BehindKey
 		sum.MayHaveFailed = totals.KeepsOrder && sum.WithConsumers > 0
 		knowsUnacked = err == nil
+		_, listsFailed := c.Driver.(queues.InPlaceLister)
+		sum.HasUnseen = totals.Unsettled > 0 && !listsFailed
 	} else if c.Statistics != nil {
 		listed := c.Statistics(ctx, source)
 		sum.WithConsumers = int64(listed.Unacked)
 		sum.Retrying = int64(listed.Delayed)
 		sum.MayHaveFailed = listed.KeepsOrder && sum.WithConsumers > 0
 		knowsUnacked = listed.Counted || depth.Consumers == 0
+		sum.HasUnseen = !knowsUnacked
 	}
 	if n := max(int64(depth.Messages+depth.Blocked)-sum.BehindKey, 0) + sum.WithConsumers; n > 0 || knowsUnacked {
 		sum.Waiting = n

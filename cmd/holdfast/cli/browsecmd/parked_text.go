@@ -137,7 +137,7 @@ func (p textPrinter) emptyAnswer(summaries []queuesession.Summary) string {
 
 	subject := coverage.Messages(p.req.isFiltered()) // What the answer says that there are none of.
 	mayFailElsewhere := len(p.scan.browsed) == 0 || p.scan.hasSuspects ||
-		slices.ContainsFunc(summaries, func(s queuesession.Summary) bool { return s.MayHaveFailed })
+		slices.ContainsFunc(summaries, func(s queuesession.Summary) bool { return s.MayHaveFailed || s.HasUnseen })
 	if subject == coverage.Failures && mayFailElsewhere {
 		subject = coverage.Parked // Say only that nothing is parked, and not that nothing has failed.
 	}

@@ -33,7 +33,7 @@ func (s Summarizer) Summarize(ctx context.Context, listings []queues.Listing, kn
 			Type: "queue_summary", Queue: listings[i].Source,
 			Waiting: counts.Waiting, WithConsumers: counts.WithConsumers, BehindKey: counts.BehindKey, Retrying: counts.Retrying,
 			Held: counts.Held, Postponed: counts.Postponed, HasNoReader: counts.HasNoReader,
-			Parked: counts.Parked, ParkedAtMost: counts.ParkedAtMost, MayHaveFailed: counts.MayHaveFailed,
+			Parked: counts.Parked, ParkedAtMost: counts.ParkedAtMost, MayHaveFailed: counts.MayHaveFailed, HasUnseen: counts.HasUnseen,
 		}
 		for _, q := range listings[i].Queues {
 			count := counts.Places[q.Name]

@@ -43,6 +43,8 @@ type Summary struct {
 	// MayHaveFailed says that failed messages may wait among WithConsumers, to keep the order of their keys.
 	MayHaveFailed bool `json:"with_consumers_may_have_failed,omitempty"`
 
+	HasUnseen bool `json:"-"` // see [contents.Contents]
+
 	// BehindKey is how many wait for a failed message of their key. Waiting leaves them out.
 	BehindKey int64 `json:"behind_key,omitempty"`
 
@@ -107,6 +109,8 @@ func (s *Summary) unfailedText() string {
 
 func (s *Summary) consumersText() string {
 	switch {
+	case s.WithConsumers == 0 && s.MayHaveFailed:
+		return " (its consumers keep an order: only their log shows the failed messages that wait with them)"
 	case s.WithConsumers == 0:
 		return ""
 	case s.MayHaveFailed:

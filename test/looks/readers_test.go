@@ -53,6 +53,7 @@ var readersWithoutRow = map[string]string{
 	"internal/driver/sift/editing.go":                "it passes on the scans of others",
 	"internal/operations/moves/duplicates_remove.go": "it removes messages",
 	"internal/operations/moves/failure_watch.go":     "it runs only during a replay",
+	"cmd/holdfast/cli/movecmd/plan_held.go":          "it reads only the retry topic on Kafka, where a read changes nothing",
 	"internal/operations/moves/held.go":              "it reads only the retry topic on Kafka, where a read changes nothing",
 	"triage/import.go":                               "it runs only during an import",
 	"triage/replay_wait_unreported.go":               "it runs only after a replay",

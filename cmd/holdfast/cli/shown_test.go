@@ -83,7 +83,7 @@ var shownRows = []struct {
 	{"show --from orders.dlq #2", "declined", onBroker, keepsJSON},
 	{"show 1", "declined ORD-7712", inStore, keepsJSON},
 	{"try orders --http SERVICE --why test", "declined", anywhere, keepsNothing},
-	{"export orders --without-hidden --why test", "", anywhere, keepsAll},
+	{"export orders --why test", "", anywhere, keepsAll},
 	{"import EXPORT --dry-run", "", onBroker, keepsNothing},
 	{"replay orders --dry-run", "", anywhere, keepsNothing},
 	{"replay orders --set body.order=1 --filter header.callback=*shop* --dry-run", "ORD-7712", anywhere, keepsNothing},
@@ -261,6 +261,9 @@ func (s *shownSite) checkRows() {
 			if value, is := s.words[word]; is {
 				args[i] = value
 			}
+		}
+		if s.remote && args[0] == "export" {
+			args = append(args, "--without-hidden") // or a console exports nothing
 		}
 		for _, format := range []string{cmdutil.OutputText, cmdutil.OutputJSON, cmdutil.OutputCSV} {
 			r := s.run(slices.Concat(args, []string{"-o", format})...)

@@ -80,8 +80,8 @@ var kafkaMutations = []mutation{
 		name: "kafka-advance-past-waiting",
 		harm: "A commit passes a record that still waits in the buffer.",
 		in:   "broker/kafka",
-		from: "frontier = p.waiting[0].offset",
-		to:   "frontier = p.waiting[0].offset + 1",
+		from: "frontier = p.waiting[first].offset",
+		to:   "frontier = p.waiting[first].offset + 1",
 		pkg:  "broker/kafka", test: "TestPartition_commits_exactly_what_happened",
 	},
 	{

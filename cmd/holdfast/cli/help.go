@@ -120,7 +120,7 @@ func (p helpPage) flags(group *pflag.FlagSet) string {
 		start := strings.Index(line, "--")
 		name, usage, _ := strings.Cut(line[start:], "  ")
 		name = line[:start] + strings.TrimSuffix(name, "[=true|false]") // a switch needs no value
-		if len(name) > nameWidth { // a long name gets a line of its own
+		if len(name) > nameWidth {                                      // a long name gets a line of its own
 			lines = append(lines, name)
 			name = ""
 		}

@@ -96,6 +96,7 @@ func TestTails_let_other_keys_pass_through_deploys(t *testing.T) {
 				}
 
 				conf.Handler = done.after(failing("", nil))
+				s.sift("retry", broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}}) // or a new owner keeps their hour's wait
 				s.start(conf)
 				s.awaitCommit(2 * stuck)
 				done.wantOnceAndInOrder(s, bodies)

@@ -26,7 +26,7 @@ import (
 // and those that [Server.SetFoundQueues] has named.
 type drainSet struct {
 	store   *Store
-	brokers map[string]*Broker
+	brokers map[string]*Broker // none if the server only watches
 	tasks   *periodicTasks
 	turns   *ingestTurns
 	changed chan struct{} // wakes run when found has changed

@@ -123,7 +123,7 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // in a real store, a refresh would delete the only copy of each message
 		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
 	}
-	config := ServerConfig{Policy: brokers[0].Policy, Logger: brokers[0].Logger}
+	config := ServerConfig{OnlyWatches: true, Policy: brokers[0].Policy, Logger: brokers[0].Logger}
 	for _, c := range brokers {
 		config.Brokers = append(config.Brokers, Broker{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Rules: c.Rules})
 	}

@@ -60,7 +60,14 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		if b.Name == "" || b.Driver == nil || brokers[b.Name] != nil {
 			return nil, errorf(ErrInvalid, "each broker needs a driver and a name of its own: check %q", b.Name)
 		}
+		if c.OnlyWatches && len(b.Queues) > 0 {
+			return nil, errorf(ErrInvalid, "a server that only watches cannot take the messages of %s", b.Queues[0])
+		}
 		brokers[b.Name] = &b
+	}
+	drained := brokers
+	if c.OnlyWatches {
+		drained = nil
 	}
 	if err := c.Policy.checkSensitiveKeys(c.Brokers); err != nil {
 		return nil, err
@@ -82,7 +89,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		restores: &restoreDetector{db: s.db},
 		history:  serverHistory{own: failuredb.Server{ID: randomToken()}},
 		drains: &drainSet{
-			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.Tables, work),
+			store: s, brokers: drained, tasks: tasks, turns: newIngestTurns(s.db.Tables, work),
 			changed: make(chan struct{}, 1), found: map[string][]string{}, drains: map[drainKey]*queueDrainer{},
 		},
 	}, nil
@@ -218,6 +225,10 @@ func (s *Server) RunPlan(ctx context.Context, id int64) error {
 // ServerConfig says what a server does.
 type ServerConfig struct {
 	Brokers []Broker
+
+	// OnlyWatches leaves the server without drains, so that it takes no message into the store. No broker may then have
+	// Queues, and [Server.SetFoundQueues] does nothing.
+	OnlyWatches bool
 
 	// Policy replaces the store's policy when the server starts. With nil, the stored one stays.
 	Policy *Policy

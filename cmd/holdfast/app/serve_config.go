@@ -44,6 +44,9 @@ type ServeConfig struct {
 	// StateFolder is [failures.MirrorConfig].Folder. The file cannot set it.
 	StateFolder string
 
+	// Mode is set by Complete. The file cannot set it.
+	Mode Mode
+
 	Store   StoreConfig
 	Brokers []*ServedBroker
 	Policy  *failures.Policy  // the store's rules, such as retention; nil without a file
@@ -60,10 +63,6 @@ type ServeConfig struct {
 	Outbox StoreConfig
 
 	tokenFiles map[string]string // for the secret of each console token, the file from which it was read, or ""
-
-	// queuesAreOnlyWatched is true if the setting "queues" only chooses what is watched, and no message is moved into a
-	// store.
-	queuesAreOnlyWatched bool
 }
 
 // Named is a name from the configuration. Where is the file's line or the flag that has given it, and begins the errors
@@ -170,17 +169,24 @@ func containsQueue(list []Named, queue string) bool {
 	return slices.ContainsFunc(list, func(q Named) bool { return q.Name == queue })
 }
 
-// Serve has two modes. It either moves failed messages from the brokers into the failure store, or it only watches the
-// queues and raises alarms. No setting names the mode: it follows from what the configuration has.
+// Mode says whether serve takes failed messages off their brokers. It is decided once, so that no later change of the
+// settings can start a drain into a database that was not meant to have the only copy of a message.
+type Mode int
 
-// OnlyWatches reports whether serve only raises alarms, and moves no message from any broker into a store.
-func (c *ServeConfig) OnlyWatches() bool {
-	watchesAll := c.Webhook != nil && c.namesNoQueue()
-	return watchesAll || c.queuesAreOnlyWatched // see chooseMode
-}
+// The modes.
+const (
+	Watching Mode = iota // it watches the queues, and leaves all messages in them
+	Draining             // it also moves failed messages into the failure store
+)
 
-// chooseMode decides what the setting "queues" means. Usually serve moves the parked messages of those queues into its
-// store. But with a webhook, no database, and no other setting that needs a store, queues only chooses what is watched.
+// OnlyWatches reports whether serve moves no message from any broker into a store.
+func (c *ServeConfig) OnlyWatches() bool { return c.Mode != Draining }
+
+// AsksOnlyForAlarms reports whether the settings have a webhook, and name no queue. It may be called before Complete.
+func (c *ServeConfig) AsksOnlyForAlarms() bool { return c.Webhook != nil && c.namesNoQueue() }
+
+// chooseMode sets Mode. Usually serve moves the parked messages of the queues under "queues" into its store. But with a
+// webhook, no database, and no other setting that needs a store, that setting only chooses what is watched.
 // A serve that only watches gets [WatchStore] as its default database.
 func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
 	asksForStore := func(b *ServedBroker) bool {
@@ -188,7 +194,11 @@ func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
 		return ingests || len(b.DeadLetters)+len(b.deadLetterPatterns)+len(b.Inboxes) > 0
 	}
 	wantsStore := c.Store.URL != "" || slices.ContainsFunc(c.Brokers, asksForStore)
-	c.queuesAreOnlyWatched = hasExternalBroker && c.Webhook != nil && !wantsStore
+	queuesAreOnlyWatched := hasExternalBroker && c.Webhook != nil && !wantsStore
+	c.Mode = Draining
+	if queuesAreOnlyWatched || c.AsksOnlyForAlarms() {
+		c.Mode = Watching
+	}
 	if hasExternalBroker && c.OnlyWatches() {
 		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
 	}

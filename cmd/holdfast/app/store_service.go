@@ -149,6 +149,7 @@ func (svc *StoreService) Server(ctx context.Context, logger *slog.Logger) (*fail
 	}
 	db, openErrs := svc.openStoreDatabase(ctx)
 	serverConfig := failures.ServerConfig{Policy: svc.Config.Policy, Lease: svc.Config.Lease, Logger: logger, Notifier: svc.Config.Webhook, ConsoleURL: svc.Config.Console.Access.PublicURL}
+	serverConfig.OnlyWatches = svc.Config.OnlyWatches()
 	serverConfig.Site = svc.Config.Console.Name
 	serverConfig.ReceiptQueue = svc.Config.ReceiptQueue
 	for _, b := range svc.Config.Brokers {

@@ -107,7 +107,7 @@ func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db
 	ownVariable := cmdutil.StoreVariables[:1] // HOLDFAST_STORE, without DATABASE_URL
 	namedForHoldfast := r.FlagOrEnv(db.URL, ownVariable) != ""
 	if f.isServe && givenDB.IsMySQL() && namedForHoldfast {
-		if storeInFile || c.OnlyWatches() {
+		if storeInFile || c.AsksOnlyForAlarms() {
 			c.Outbox = givenDB
 			return
 		}
@@ -115,7 +115,7 @@ func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db
 
 	// DATABASE_URL may be another program's. So a serve that only raises alarms ignores it, unless the webhook is set
 	// in the file and that database could hold the store.
-	if isGuess && !storeInFile && c.OnlyWatches() {
+	if isGuess && !storeInFile && c.AsksOnlyForAlarms() {
 		acceptsGuess := webhookInFile && !givenDB.IsMySQL()
 		if !acceptsGuess {
 			return

@@ -116,6 +116,7 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 		return nil, err
 	}
 	config := service.Config
+	config.Mode = app.Watching // whatever the file says: the database is deleted at the end
 	config.Store = app.StoreConfig{URL: storeURL}
 	config.PrimaryBroker().Config.Name = "holdfast console" // the name of the connection
 	config.Policy = app.PolicyForCopy(config.Policy)        // no message may expire from the copy while the broker has it

@@ -163,6 +163,7 @@ func TestInPlace_a_held_record_is_listed_and_a_replay_wakes_it(t *testing.T) {
 		isFixed.Store(true)
 		s.sift("hold", broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}})
 		s.awaitCommit(4)
+		s.await(holdfast.EventDone, 4) // the event follows the commit
 		if done, left := s.count(holdfast.EventDone), s.sift("hold", broker.Action{}); done != 4 || len(left) > 0 {
 			s.Errorf("%d are done, and %d held", done, len(left))
 		}
@@ -210,6 +211,7 @@ func TestInPlace_only_its_owner_removes_a_record(t *testing.T) {
 
 		s.sift("hold", broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: ownTopic(s.queue, "parked")}})
 		s.awaitCommit(4)
+		s.await(holdfast.EventDone, 2) // the event follows the commit
 		if parked := s.parked(); len(parked) != 2 || s.count(holdfast.EventDone) != 2 {
 			s.Errorf("%d are parked, and %d done", len(parked), s.count(holdfast.EventDone))
 		}

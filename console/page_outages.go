@@ -77,7 +77,8 @@ type outagesPage struct {
 // hasOutage reports whether the page of outages lists the queue. It does if the queue has held messages, if its
 // consumer has paused itself, if its broker has returned an error, or if it has messages and no consumer.
 func (q queueStatus) hasOutage() bool {
-	return q.Hold.Held > 0 || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
+	holdsInPlace := q.Status != nil && q.Status.HeldInPlace.Failed != 0
+	return q.Hold.Held > 0 || holdsInPlace || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
 }
 
 func showOutages(rc *requestContext) (page outagesPage, err error) {
@@ -96,8 +97,11 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 		if q.Ready >= 0 {
 			page.Watched++
 		}
-		if q.Status != nil && q.Status.FailedParts.InHold.FailedAtLeast {
-			page.Uncounted++
+		if q.Status != nil {
+			page.Held += max(q.Status.HeldInPlace.Failed, 0)
+			if q.Status.FailedParts.InHold.FailedAtLeast || q.Status.HeldInPlace.FailedAtLeast {
+				page.Uncounted++
+			}
 		}
 		if q.BrakedBy != "" {
 			page.Braked = append(page.Braked, q)

@@ -80,6 +80,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err != nil {
 		return nil, err
 	}
+	settings.keepsOrder = sub.CallerOrders || sub.StrictOrder
 	// This creates the streams that keep copies of failed messages, and adds its warnings to settings.
 	if err := c.ensureTopology(ctx, b.names, &settings, b.conf.Replicas); err != nil {
 		return nil, err

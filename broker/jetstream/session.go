@@ -186,6 +186,7 @@ func (s *session) applyChanges(ctx context.Context, settings sourceInfo) error {
 	}
 	defer s.adapting.Unlock()
 	old := s.current.Load()
+	settings.keepsOrder = s.source.keepsOrder
 	if text := settings.describeChanges(old); text != "" {
 		s.notify(broker.NoticeWarning, text)
 	}

@@ -37,6 +37,7 @@ type sourceInfo struct {
 	offlineStreams    []string      // Holdfast's streams that do not answer
 	warnings          []string
 	onlySending       bool // the caller only publishes to this source, and opens no consuming session
+	keepsOrder        bool // the caller lets failed messages wait in their places
 }
 
 // transient reports whether the server deletes the source when it is idle, so that it may be gone when a hold ends.
@@ -307,6 +308,11 @@ func checkLossless(have, want jetstream.StreamConfig) error {
 // [wasReadBySession] tells whether Holdfast has ever consumed the queue.
 const unreadBackDescription = "Holdfast: messages that wait for the first start of a consumer"
 
+// orderedKey marks the back consumer of a service that keeps an order, whose failed messages are only unacknowledged.
+const orderedKey = "holdfast.ordered"
+
+func keepsOrder(back jetstream.ConsumerConfig) bool { return back.Metadata[orderedKey] != "" }
+
 // backConfig is the consumer for returned copies. It has the source's ack wait, so the owner needs to set only one.
 func backConfig(n names, settings sourceInfo) jetstream.ConsumerConfig {
 	const unlimited = -1
@@ -318,8 +324,12 @@ func backConfig(n names, settings sourceInfo) jetstream.ConsumerConfig {
 	if settings.onlySending {
 		description = unreadBackDescription
 	}
+	var metadata map[string]string
+	if settings.keepsOrder {
+		metadata = map[string]string{orderedKey: "true"}
+	}
 	return jetstream.ConsumerConfig{
-		Durable: settings.backConsumer(), Description: description,
+		Durable: settings.backConsumer(), Description: description, Metadata: metadata,
 		FilterSubject: n.backSubject(settings.source), AckPolicy: jetstream.AckExplicitPolicy, AckWait: settings.ackWait,
 		MaxDeliver: unlimited, MaxAckPending: maxAckPending,
 	}
@@ -337,7 +347,10 @@ func (c *conn) ensureBackConsumer(ctx context.Context, n names, settings sourceI
 	case err == nil && settings.onlySending:
 		return nil
 	case err == nil && matchesBackConfig(info.Config, want) && info.Config.Description != unreadBackDescription:
-		return nil // it is up to date, and already marked as used by a session
+		if keepsOrder(info.Config) != settings.keepsOrder {
+			_ = c.makeConsumer(ctx, at, want) // the mark is only for operators, and this user may not change consumers
+		}
+		return nil
 	case err != nil && !errors.Is(err, broker.ErrMissing):
 		return err
 	}

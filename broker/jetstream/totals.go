@@ -52,6 +52,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		err = c.addAdvisories(ctx, &totals, ref.advisorySubject(anyAdvisoryPrefix), info)
 		return totals, err
 	}
+	totals.KeepsOrder = keepsOrder(back.Config)
 	totals.Unsettled += int64(back.NumAckPending)
 	totals.DelayedOrHeld = int64(back.NumPending) + int64(back.NumAckPending)
 	// Add the copies that are not due yet: retries, and held ones.

@@ -85,15 +85,19 @@ func (c *cell) openBroker() broker.Broker {
 	return b
 }
 
-func (c *cell) startService() {
+func (c *cell) startService(changes ...func(*holdfast.ConsumerConfig)) {
 	b := c.openBroker()
 	c.Cleanup(func() { _ = b.Close() })
 	c.service = &service{processed: map[string]int{}}
-	var err error
-	c.service.Consumer, err = holdfast.NewConsumer(b, holdfast.ConsumerConfig{
+	conf := holdfast.ConsumerConfig{
 		Queue: c.Source, Handler: c.service.handle,
 		Policy: holdfast.Policy{Ladder: []time.Duration{time.Second}, HoldExhausted: true, Hold: time.Hour}, // no hold ends by itself
-	})
+	}
+	for _, change := range changes {
+		change(&conf)
+	}
+	var err error
+	c.service.Consumer, err = holdfast.NewConsumer(b, conf)
 	must(c.T, err)
 	must(c.T, c.service.Start(c.Context()))
 	c.Cleanup(c.stopService)

@@ -20,7 +20,7 @@ func RunSpellings(t *testing.T, newQueue func(*testing.T) (q Queue, spellings []
 			t.Parallel()
 			q, spellings := newQueue(t)
 			c := newCell(t, q)
-			c.as(spellings[0], c.startService)
+			c.as(spellings[0], func() { c.startService() })
 			c.send(c.Publish, parked, spelledOrders)
 			c.awaitFates()
 			story(c, spellings)

@@ -45,6 +45,7 @@ func newBrokerView(look console.Look) *brokerView {
 	}
 	for name, q := range v.listed {
 		v.totals[name] = totalsOf(q)
+		v.totals[name].KeepsOrder = q.Unacked > 0 && look.Facts.RabbitMQ.KeepsOrder(q)
 	}
 	// Add Holdfast's own delay queues (rungs) and hold queues to the totals of their work queue.
 	for _, q := range v.listed {

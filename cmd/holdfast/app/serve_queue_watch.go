@@ -322,6 +322,9 @@ func (w *queueWatch) askAboutWorkQueue(ctx context.Context, q *incident.Queue, w
 	if listed == nil || !expires(listed) {
 		w.countWorkQueue(ctx, q)
 	}
+	if why < usesHoldfast && q.Totals != nil { // another library's consumer of an ordered queue holds nothing in place
+		q.Totals.KeepsOrder = false
+	}
 	// RabbitMQ also calls a queue missing while its node is down. So there, a queue of Holdfast's consumers counts as
 	// gone only if the management API confirms that. Any other queue counts as gone unless that API lists it.
 	isRabbitMQ := view.VHost != ""
@@ -356,6 +359,7 @@ func (w *queueWatch) countWorkQueue(ctx context.Context, q *incident.Queue) {
 	q.Ready = counted.Ready
 	q.Consumers = counted.Consumers
 	q.Trouble = counted.Trouble
+	q.HidesInPlace = counted.HidesInPlace
 }
 
 var uncountedQueue = incident.Queue{Ready: incident.Unknown, Consumers: incident.Unknown, Held: incident.Unknown}
@@ -372,6 +376,7 @@ func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 	}
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
+	q.HidesInPlace = depth.KeepsOrder
 	const noDelay = 0
 	w.scheduleNextQuestion(queue, q.Trouble, noDelay)
 	return q

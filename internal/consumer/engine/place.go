@@ -236,6 +236,29 @@ func (s *consumerSession) reviewKept() {
 	s.reviewFullPrefetch() // a driver holds messages back without telling the dispatcher
 }
 
+// unlistedHolds returns the failures of the messages that are held in their places, and have no note on the broker.
+// Only a report can tell serve of those.
+func (s *consumerSession) unlistedHolds() (all []*broker.Capture) {
+	if q := s.strict; q != nil {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		for m := range q.failed {
+			if m.retry.held && m.received.noted == nil {
+				all = append(all, m.retry.capture)
+			}
+		}
+		return all
+	}
+	s.kept.mu.Lock()
+	defer s.kept.mu.Unlock()
+	for _, m := range s.kept.all {
+		if m.planned.Fate == broker.FateHold && !m.planned.Timed && m.failed.noted == nil {
+			all = append(all, m.failed.driverFacts.Capture)
+		}
+	}
+	return all
+}
+
 // giveUpPlaces is for a single active consumer that is about to hand its queue over.
 func (s *consumerSession) giveUpPlaces() {
 	for _, m := range s.kept.takeAll((*keptMessage).mayGiveUpPlace) {

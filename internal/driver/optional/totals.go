@@ -31,7 +31,7 @@ type Totals struct {
 	DelayedOrHeld int64 `json:"Aside,omitempty"`
 
 	// KeepsOrder says that failed messages wait among the Unsettled ones, where no reader can see them.
-	KeepsOrder bool `json:"-"`
+	KeepsOrder bool `json:",omitempty"`
 
 	// BehindKey is how many messages wait in the source for a failed one of their key. They are no backlog, so Ready
 	// leaves them out, although a depth has them. The failed ones count in DelayedOrHeld.

@@ -86,7 +86,7 @@ func (k *Kept) Count(s *queuestate.Status) {
 // setTotals adds the messages on the broker and the held ones to inStore, and sets the totals in s.
 func (k *Kept) setTotals(s *queuestate.Status, inStore Place) {
 	onBroker := k.onBroker(s)
-	s.FailedCount = Failed(append(onBroker, inStore, PlaceOfSum(s.FailedParts.InHold))...)
+	s.FailedCount = Failed(append(onBroker, inStore, PlaceOfSum(s.FailedParts.InHold), PlaceOfSum(s.HeldInPlace))...)
 	var unread []Place
 	for _, p := range onBroker {
 		unread = append(unread, p.unreadPart())
@@ -194,7 +194,7 @@ func (k *Kept) Total(states []*queuestate.Status, untaken []Untaken, isUnlisted 
 		// Once a server has looked for a queue's dead letters (Listed), onBroker says whether they are complete, and
 		// isUnlisted is ignored.
 		isUnlisted = isUnlisted && !s.FailedParts.Listed
-		places = append(places, PlaceOfSum(s.FailedParts.InHold))
+		places = append(places, PlaceOfSum(s.FailedParts.InHold), PlaceOfSum(s.HeldInPlace))
 		for _, p := range k.onBroker(s) {
 			p.Failed += p.Unassigned // for the total, it does not matter where they have failed
 			p.Unassigned = 0

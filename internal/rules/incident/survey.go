@@ -29,6 +29,9 @@ type Queue struct {
 	// HeldFailed is the part of Held that has had its last attempt. It is nil if nobody has asked.
 	HeldFailed *queues.FailedCount
 
+	// HidesInPlace says that its consumers keep an order, and that the broker does not count the messages that they have.
+	HidesInPlace bool
+
 	// Totals are the broker's counters, or nil if it gives none. They were read TotalsAge ago.
 	Totals    *optional.Totals
 	TotalsAge time.Duration

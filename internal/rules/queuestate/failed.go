@@ -8,8 +8,9 @@ import (
 )
 
 // A queue's failed messages can lie in three places: in dead-letter queues on the broker, in the failure store, and in
-// the hold. The hold also has messages that a handler has postponed, and those have not failed. This file collects the
-// counts, and package contents adds them up.
+// the hold. The hold also has messages that a handler has postponed, and those have not failed. Outside Kafka, there is
+// a fourth: a consumer that keeps an order holds them in their places. This file collects the counts, and package
+// contents adds them up.
 
 // FailedParts says where the failed messages of a queue lie, as of a server's last poll.
 type FailedParts struct {
@@ -42,6 +43,8 @@ func (s Status) WhyUncounted() string {
 	switch {
 	case s.FailedParts.InHold.FailedAtLeast: // FailedAtLeast marks a count that lacks something
 		return "Its held messages could not be counted"
+	case s.HeldInPlace.FailedAtLeast:
+		return "Its consumers keep an order, so failed messages may wait with them. Only their log shows those, unless they report to serve"
 	case !s.FailedParts.Unread.FailedAtLeast:
 		return ""
 	}
@@ -75,6 +78,12 @@ func (t *Track) noteHeld(seen incident.Queue, now time.Time) {
 	if seen.HeldFailed != nil {
 		t.HeldFailed = heldCount{*seen.HeldFailed, now}
 	}
+	switch {
+	case seen.HidesInPlace:
+		t.MayHoldInPlace = true
+	case seen.Totals != nil:
+		t.MayHoldInPlace = seen.Totals.KeepsOrder && seen.Totals.Unsettled > 0
+	}
 }
 
 // describeFailed sets FailedParts and Postponed of the status. Counts that are too old become unknown.
@@ -93,9 +102,27 @@ func (b *statusBuilder) describeFailed() {
 		parts.InHold = queues.CountFailed(incident.Unknown)
 	}
 	b.status.FailedParts = parts
+	b.status.HeldInPlace = b.heldInPlace()
 	if parts.InHold.Failed >= 0 { // it is known
 		b.status.Postponed = max(b.status.Held-parts.InHold.Failed, 0)
 	}
+}
+
+// heldInPlace counts the messages that consumers hold in their places. To the broker those are only unacknowledged, like
+// healthy ones. So without a report from each consumer, their number is unknown.
+func (b *statusBuilder) heldInPlace() (count queues.FailedCount) {
+	for _, r := range b.reporting {
+		count.Failed += r.HeldInPlace
+	}
+	allReport := len(b.reporting) > 0 && int64(len(b.reporting)) >= b.Track.Consumers
+	switch {
+	case !b.Track.MayHoldInPlace || allReport:
+	case count.Failed == 0:
+		return queues.CountFailed(incident.Unknown)
+	default:
+		count.FailedAtLeast = true
+	}
+	return count
 }
 
 // failedParts returns the counts of dead letters at the poll of askedAt. If that poll's list of dead-letter queues was

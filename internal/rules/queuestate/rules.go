@@ -46,7 +46,7 @@ type stateRules struct {
 // firstThatApplies tries the rules in their order. The last one applies to any queue.
 func (r *stateRules) firstThatApplies() (f finding) {
 	for _, rule := range []func() finding{
-		r.queueIsMissing, r.paused, r.braked, r.blockedByKeys, r.reportedByReplicas, r.withoutNumbers,
+		r.queueIsMissing, r.paused, r.braked, r.blockedByKeys, r.reportedByReplicas, r.heldInPlace, r.withoutNumbers,
 		r.withoutConsumer, r.requeued, r.failing, r.delayed, r.fallback,
 	} {
 		f = rule()

@@ -62,3 +62,22 @@ func (r *stateRules) fullReplicas() finding {
 		advice: "Find why those keys fail or are slow, in the service's log. A restart does not help",
 	}
 }
+
+// inPlaceAdvice is for failed messages that wait with their consumers, where no command reaches them.
+const inPlaceAdvice = "Find the error in the service's log, and fix its cause: the consumer tries again by itself. A restart does not help"
+
+// heldInPlace is the rule for replicas that hold messages in their places. No hold queue raises an alarm for those.
+func (r *stateRules) heldInPlace() finding {
+	holding := r.reporting.matching(func(one Replica) bool { return one.HeldInPlace > 0 })
+	if len(holding) == 0 {
+		return finding{}
+	}
+	since := r.now
+	for _, one := range holding {
+		since = earlier(since, cmp.Or(one.timeOfAge(one.HeldInPlaceSeconds), one.At))
+	}
+	return finding{
+		state: Failing, kind: incident.Failing, since: since, due: lasted(since, outageDelay, r.now), advice: inPlaceAdvice,
+		reason: "It holds " + r.status.HeldInPlace.FailedMessages() + r.inReplicasClause(holding) + ", and later ones with the same key wait",
+	}
+}

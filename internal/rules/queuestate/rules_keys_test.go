@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // blockedKey has one partition on Kafka, whose first record waits in place. Each second brings a record of its key, and
@@ -117,6 +118,50 @@ func TestAReplicaThatIsBlockedByKeysExplainsALateQueue(t *testing.T) {
 			s.want(t, c.want...)
 			warns := slices.ContainsFunc(s.status.Warnings, func(w string) bool { return strings.Contains(w, "wait for their key") })
 			if warns != (c.condition != "waiting") || strings.Contains(s.status.Reason, "wait for their key") != (s.status.State == Stuck) {
+				t.Errorf("%+v", s.status)
+			}
+		})
+	}
+}
+
+func TestMessagesWithConsumersThatKeepAnOrderMayHaveFailed(t *testing.T) {
+	for name, c := range map[string]struct {
+		totals optional.Totals
+		want   queues.FailedCount
+	}{
+		"some are with them": {optional.Totals{Unsettled: 3, KeepsOrder: true}, queues.CountFailed(incident.Unknown)},
+		"none is with them":  {optional.Totals{KeepsOrder: true}, queues.FailedCount{}},
+		"there is no order":  {optional.Totals{Unsettled: 3}, queues.FailedCount{}},
+	} {
+		s := &site{consumers: 1, totals: c.totals}
+		s.run(300, func(*site) {})
+		isExplained := strings.Contains(s.status.Reason, "keep an order")
+		if s.status.HeldInPlace != c.want || isExplained != c.want.FailedAtLeast {
+			t.Errorf("%s: %+v", name, s.status)
+		}
+	}
+}
+
+func TestReportsCountWhatIsHeldInPlace(t *testing.T) {
+	for name, c := range map[string]struct {
+		consumers, held int64
+		want            queues.FailedCount
+		alarms          []string
+	}{
+		"all report none": {1, 0, queues.FailedCount{}, nil},
+		"all report some": {1, 2, queues.CountFailed(2), []string{"failing"}},
+		"one is silent":   {2, 2, queues.FailedCount{Failed: 2, FailedAtLeast: true}, []string{"failing"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &site{consumers: c.consumers, totals: optional.Totals{Unsettled: 3, KeepsOrder: true}}
+			s.run(300, func(s *site) {
+				s.ready += 2
+				s.finish(2) // other keys flow
+				state := report.Consumer{Instance: "a", Condition: "well", RecentDone: 120, HeldInPlace: c.held, HeldInPlaceSeconds: s.second + 1}
+				s.queue.Replicas = replicas{{Consumer: state, At: s.now()}}
+			})
+			s.want(t, c.alarms...)
+			if s.status.HeldInPlace != c.want {
 				t.Errorf("%+v", s.status)
 			}
 		})

@@ -127,6 +127,10 @@ func (r *stateRules) stuck(p queuePart) finding {
 		offset := p.partition.Offset.Or(p.partition.FirstEnd) // without a commit, the backlog begins there
 		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, offset, age, messages)
 		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"
+	case r.status.HeldInPlace.FailedAtLeast:
+		f.reason = fmt.Sprintf("Its backlog of %s has stood still for %s, with consumers that keep an order", r.status.backlogText(), age)
+		f.advice = "See in the service's log whether they fail or hang. If they fail, a restart does not help"
+		f.mayBeNormal = true
 	case r.status.DonePerMinute == incident.Unknown:
 		f.reason = fmt.Sprintf("Its backlog of %s has not shrunk for %s. Nothing says whether any are finished", r.status.backlogText(), age)
 		f.hasFigures = true

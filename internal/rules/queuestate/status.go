@@ -85,6 +85,10 @@ type Status struct {
 	FailedParts FailedParts `json:"-"`
 	Postponed   int64       `json:"postponed,omitempty"` // the part of Held that a handler has postponed
 
+	// HeldInPlace is the part of that total which consumers hold in its place, ahead of the rest of its key. No list has
+	// these messages. Those on Kafka count as in the hold instead.
+	HeldInPlace queues.FailedCount `json:"held_in_place,omitzero"`
+
 	// Unnamed are dead letters that may have failed in this queue too, but nothing proves it. The total leaves them
 	// out, and so does a replay.
 	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`

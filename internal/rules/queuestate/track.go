@@ -67,6 +67,9 @@ type Track struct {
 
 	HeldFailed heldCount `json:",omitzero"` // the part of Held that has had its last attempt
 
+	// MayHoldInPlace says that consumers which keep an order had messages at the last poll, or may have had.
+	MayHoldInPlace bool `json:",omitempty"`
+
 	DeadLetters       int64             `json:",omitempty"` // a running total, in the store and on the broker
 	DeadLetterAt      time.Time         `json:",omitzero"`  // when that total last grew
 	DeadLetterHistory deadLetterHistory `json:"Letters,omitzero"`

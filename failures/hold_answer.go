@@ -123,7 +123,8 @@ func newHeldSearch(t *tx, f Filter) (heldSearch, error) {
 
 // judge applies the filter to a held message. b has its group and queues, as the [bin] of a stored message would. The
 // filter may name groups that the store does not know. unstoredGroups lists those to which the message belongs.
-func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (result filter.Result, unstoredGroups []string) {
+// Conditions on the content of a secret message stay unknown, because the number of matches would give it away.
+func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules, isSecret bool) (result filter.Result, unstoredGroups []string) {
 	// The filter sees the message without its hidden values.
 	visible := s.visiblePart(m, b, rules)
 	isInGroup := func(idPrefix string) bool {
@@ -140,6 +141,10 @@ func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (re
 		case c.Is("group") && len(s.groups[c.Value]) == 0 && isInGroup(c.Value):
 			unstoredGroups = append(unstoredGroups, c.Value)
 			return filter.Yes
+		case c.Is("id") && c.Value == heldKey(m):
+			return filter.Yes
+		case isSecret && !c.Is(binFields...):
+			return filter.Unknown
 		}
 		return visible.Test(c)
 	})
@@ -148,25 +153,24 @@ func (s heldSearch) judge(m *parsedMessage, b *namedBin, rules redact.Rules) (re
 
 // holdRead finds the messages of a replay in one hold.
 type holdRead struct {
-	db      database
-	driver  holdDriver
-	request Request
-	source  Source // the queue in which the messages have failed
-	hold    string // the name of its hold queue
-
-	wantsExamples bool
+	db     database
+	driver holdDriver
+	asked  holdRequest
+	source Source // the queue in which the messages have failed
+	hold   string // the name of its hold queue
 
 	batch      []storedMessage // read, and not judged yet
 	batchBytes int
 	err        error // the first error of flush
 
-	answer  holdAnswer
-	leftOut map[string]int64 // by reason
+	answer     holdAnswer
+	leftOut    map[string]int64 // by reason
+	fieldBytes int              // of the bodies whose fields the answer's Rows have
 }
 
 func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in Source) holdAnswer {
 	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // a server offers to read only such brokers
-	r := &holdRead{db: s.db, driver: driver, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
+	r := &holdRead{db: s.db, driver: driver, asked: request, source: in, hold: driver.HoldPlace(in.Queue)}
 	r.reset()
 	hold := queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}
 	found, err := contents.HoldsOf(driver).Read(ctx, hold, contents.HoldQuery{
@@ -201,6 +205,7 @@ func (r *holdRead) reset() {
 	r.batchBytes = 0
 	r.answer = holdAnswer{Source: r.source, Titles: map[string]string{}, Examples: map[string]*HeldExample{}}
 	r.leftOut = map[string]int64{}
+	r.fieldBytes = 0
 }
 
 func (r *holdRead) add(ctx context.Context, m *broker.Stored) {
@@ -232,7 +237,7 @@ func (r *holdRead) flush(ctx context.Context) {
 		// The policy's sensitive_keys must apply to each spelling of a queue's name.
 		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
 		chooser = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
-		chooser.search, err = newHeldSearch(t, r.request.Filter)
+		chooser.search, err = newHeldSearch(t, r.asked.Request.Filter)
 		if err != nil {
 			return err
 		}
@@ -259,7 +264,7 @@ type heldChooser struct {
 
 // choose adds each message that matches to the answer, or counts why a replay would not take it.
 func (c heldChooser) choose(parsed []*parsedMessage) error {
-	actions, err := newActionBuilder(&planRecord{Plan: Plan{Request: c.request}})
+	actions, err := newActionBuilder(&planRecord{Plan: Plan{Request: c.asked.Request}})
 	if err != nil {
 		return err
 	}
@@ -267,34 +272,37 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 	for i, m := range parsed {
 		b := &namedBin{root: c.groups[i].Root, broker: c.source.Broker, drainedQueue: c.hold}
 		b.binKey = binKey{group: c.groups[i].ID, queue: c.source.Queue, reason: m.reason()}
-		matches, unstoredGroups := c.search.judge(m, b, c.rules)
+		hasFailed := contents.HasFailed(m.Stored)
+		isWithheld := hasFailed && !c.checker.TakesHeld(m.Stored)
+		matches, unstoredGroups := c.search.judge(m, b, c.rules, isWithheld && c.asked.Lists)
 		_, refusal := options.Copy(m.Stored) // builds the copy only to see whether a replay would refuse it
 		switch {
 		case matches == filter.No:
 			continue
+		case !hasFailed:
+			c.leftOut[postponedByHandler]++
+		case isWithheld:
+			c.leftOut["they match sensitive_keys, or belong to another namespace"]++
 		case matches == filter.Unknown:
 			c.leftOut["the filter could not check them"]++
-		case !contents.HasFailed(m.Stored):
-			c.leftOut[postponedByHandler]++
-		case !c.checker.TakesHeld(m.Stored):
-			c.leftOut["they match sensitive_keys, or belong to another namespace"]++
+		case c.asked.Lists:
+			c.describe(m, b, unstoredGroups)
 		case refusal != "":
 			countText(&c.answer.Refused, sanitize(refusal, maxLine))
 		case len(c.answer.Messages) == maxHeld:
 			c.leftOut["one plan takes no more from a hold"]++
 		default:
-			c.take(m, b.root, unstoredGroups)
+			c.describe(m, b, unstoredGroups)
+			c.take(m, b.root)
 		}
 	}
 	return nil
 }
 
-// take adds a message to the answer. unstoredGroups is from [heldSearch.judge].
-func (c heldChooser) take(m *parsedMessage, group string, unstoredGroups []string) {
+// describe adds to the answer what people see of a message. unstoredGroups is from [heldSearch.judge].
+func (c heldChooser) describe(m *parsedMessage, b *namedBin, unstoredGroups []string) {
 	answer := &c.answer
-	if len(answer.Messages) == 0 {
-		answer.Body = shownBody(c.rules, m.Stored)
-	}
+	group := b.root
 	if _, known := answer.Titles[group]; !known {
 		failure := masked.Of(c.rules, m.Stored).Failure()
 		answer.Titles[group] = sanitize(fingerprint.Read(failure).Group(currentRulesVersion).Title, maxLine)
@@ -304,8 +312,19 @@ func (c heldChooser) take(m *parsedMessage, group string, unstoredGroups []strin
 			answer.Named = append(answer.Named, value)
 		}
 	}
-	if c.wantsExamples {
+	if c.asked.WantsExamples {
 		answer.addToExample(group, m, c.rules)
+	}
+	if len(answer.Rows) < c.asked.Rows {
+		c.addRow(m, b, c.rules)
+	}
+}
+
+// take adds a message to those that a replay will send.
+func (c heldChooser) take(m *parsedMessage, group string) {
+	answer := &c.answer
+	if len(answer.Messages) == 0 {
+		answer.Body = shownBody(c.rules, m.Stored)
 	}
 	digest := digestOfHeld(m.Stored)
 	answer.Messages = append(answer.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body)})

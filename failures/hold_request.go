@@ -43,6 +43,12 @@ type holdRequest struct {
 	Sources []Source // the queues whose holds to read
 
 	WantsExamples bool // see [HeldExample]
+
+	// Lists asks for all failed messages that match, also those that a replay would refuse. The answer counts them in
+	// its Examples, and has no Messages. Rows is how many of them it describes. With Opens, it has the one message whole.
+	Lists bool `json:",omitempty"`
+	Rows  int  `json:",omitempty"`
+	Opens bool `json:",omitempty"`
 }
 
 // holdAnswer is what a replay would take from the hold of one queue.
@@ -63,6 +69,30 @@ type holdAnswer struct {
 	Unreported bool `json:",omitempty"`
 
 	Examples map[string]*HeldExample // by group
+
+	// These answer Rows and Opens of the request.
+	Rows                 []HeldMessage `json:",omitempty"`
+	Envelope, OpenedBody []byte        `json:",omitempty"`
+
+	wasRead bool // it comes from a server
+}
+
+const whyNotEdited = "a plan does not change or redirect them"
+
+// allLeftOut turns the answer to a list into that for a plan which can take none of its messages.
+func (a *holdAnswer) allLeftOut() holdAnswer {
+	var n int64
+	for _, example := range a.Examples {
+		n += example.Count
+	}
+	for _, leftOut := range a.LeftOut {
+		if !leftOut.Postponed {
+			n += leftOut.Count
+		}
+	}
+	answer := holdAnswer{Source: a.Source, Named: a.Named}
+	answer.leaveOut(n, whyNotEdited)
+	return answer
 }
 
 type heldMessage struct {
@@ -98,33 +128,33 @@ func (f Filter) selectsHeld() bool {
 	return err == nil && oneOf(Waiting, states...) && !needsNumber
 }
 
+func (r *Request) mayTakeHeld() bool {
+	return r.IncludeHeld && r.Kind == Replay && r.Filter.selectsHeld()
+}
+
 // findHeld returns an answer for each hold that may have messages of a replay, sorted by queue. For a hold that is not
 // read, the answer says why.
 func findHeld(ctx context.Context, db database, request holdRequest) (all []holdAnswer, err error) {
 	r := request.Request
-	if !r.IncludeHeld || r.Kind != Replay || !r.Filter.selectsHeld() {
+	if !r.mayTakeHeld() {
 		return nil, nil
 	}
 	survey, err := surveyHolds(ctx, db, r.Filter)
 	if err != nil {
 		return nil, err
 	}
+	takesNone := r.edits() || r.Queue != ""
+	if takesNone { // it says how many it leaves out, and only a read shows which of them match
+		request = listRequest(r.Filter)
+	}
 	byReader := map[string][]Source{}
 	for in, count := range survey.counts {
-		answer := holdAnswer{Source: in}
 		reader := survey.readers[in.Broker]
-		switch {
-		case r.edits() || r.Queue != "":
-			answer.leaveOut(count, "a plan does not change or redirect them")
-		case reader == "":
-			if count > 0 {
-				answer.leaveOutAsMissed(count, whyNoHoldReader)
-			}
-		default:
+		if reader == "" {
+			all = append(all, answerWithoutReader(in, count))
+		} else if count > 0 || !takesNone {
 			byReader[reader] = append(byReader[reader], in)
-			continue
 		}
-		all = append(all, answer)
 	}
 	for reader, sources := range byReader {
 		request.Sources = sources
@@ -137,10 +167,22 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 		}
 		all = append(all, answers...)
 	}
+	for i := 0; takesNone && i < len(all); i++ {
+		all[i] = all[i].allLeftOut()
+	}
 	slices.SortFunc(all, func(a, b holdAnswer) int {
 		return cmp.Or(cmp.Compare(a.Source.Queue, b.Source.Queue), cmp.Compare(a.Source.Broker, b.Source.Broker))
 	})
 	return all, nil
+}
+
+// answerWithoutReader is the answer for a hold that no server offers to read. count is a server's last count of it.
+func answerWithoutReader(in Source, count int64) holdAnswer {
+	answer := holdAnswer{Source: in}
+	if count > 0 {
+		answer.leaveOutAsMissed(count, whyNoHoldReader)
+	}
+	return answer
 }
 
 var errNoHoldAnswer = errors.New("holdfast serve did not answer")
@@ -178,6 +220,9 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 			[]string{memoHoldReader, memoHoldRequest, memoHoldAnswer}, key, microsOf(t.Now))
 		return nil
 	})
+	for i := range answers {
+		answers[i].wasRead = true
+	}
 	return answers, err
 }
 
@@ -331,9 +376,13 @@ type HeldExample struct {
 // CountHeld has a server read the hold queues, as for a replay of f with [Request].IncludeHeld. It makes no plan.
 func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err error) {
 	answers, err := findHeld(ctx, ps.db, holdRequest{Request: Request{Kind: Replay, Filter: f, IncludeHeld: true}, WantsExamples: true})
-	count = HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}, Examples: map[string][]HeldExample{}}
+	return countHeld(ps.db, answers), err
+}
+
+// countHeld adds up answers that have examples.
+func countHeld(db database, answers []holdAnswer) HeldCount {
+	count := HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}, Examples: map[string][]HeldExample{}}
 	for _, answer := range answers {
-		count.Total += int64(len(answer.Messages))
 		if answer.Unreported { // no outcomes would come back, so a gradual start would learn nothing
 			count.WithoutTrial += int64(len(answer.Messages))
 		}
@@ -343,18 +392,17 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 		}
 		count.LeftOut = append(count.LeftOut, answer.LeftOut...)
 		maps.Copy(count.Titles, answer.Titles)
-		for _, m := range answer.Messages {
-			count.Groups[m.Group]++
-		}
 		for group, example := range answer.Examples {
-			if mayReadBodies := ps.db.bodies.has(answer.Source); !mayReadBodies {
+			count.Total += example.Count
+			count.Groups[group] += example.Count
+			if mayReadBodies := db.bodies.has(answer.Source); !mayReadBodies {
 				example.Body = ""
 				example.Fields = nil
 			}
 			count.Examples[group] = append(count.Examples[group], *example)
 		}
 	}
-	return count, err
+	return count
 }
 
 // addToExample adds a message to the example of its group. The group's first message provides the error and the body.

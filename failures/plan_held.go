@@ -76,6 +76,12 @@ func (h *HeldPart) Missed() bool {
 	return slices.ContainsFunc(h.LeftOut, func(l HeldLeftOut) bool { return l.Missed })
 }
 
+// within leaves out what is about the holds of other queues. They need not be sources of the plan.
+func (h HeldPart) within(scope *queueScope) HeldPart {
+	h.LeftOut = slices.DeleteFunc(slices.Clone(h.LeftOut), func(l HeldLeftOut) bool { return !scope.has(Source{l.Broker, l.Queue}) })
+	return h
+}
+
 // A held item has one of these states, or one that a stored message can have. It begins as [Waiting].
 const (
 	heldGone    State = "gone"     // see [HeldPart].Gone
@@ -273,9 +279,6 @@ func (pb *planBuilder) addHeld(t *tx) {
 	var rows []sqlArgs
 	for _, answer := range withUnreportedLast(pb.holds) {
 		pb.Held.LeftOut = append(pb.Held.LeftOut, answer.LeftOut...)
-		if len(answer.Messages)+len(answer.Refused)+len(answer.LeftOut) > 0 {
-			pb.addSource(answer.Source)
-		}
 		for why, n := range answer.Refused {
 			addCount(&pb.Refused, why, n)
 		}
@@ -287,14 +290,29 @@ func (pb *planBuilder) addHeld(t *tx) {
 			case otherPlan != 0:
 				pb.Taken[otherPlan]++
 			default:
+				pb.addSource(answer.Source)
 				target := pb.countHeld(t, &answer, m)
 				number := pb.Held.Total // countHeld has just raised it
 				rows = append(rows, sqlArgs{pb.ID, number, target, string(Waiting), false, microsOf(t.Now), m.Digest})
 			}
 		}
 	}
+	if len(pb.Sources) == 0 {
+		pb.addMatchingHolds()
+	}
 	if pb.dry == nil {
 		insertRows(t, "held_items", "plan_id number target state on_trial changed_at digest", rows)
+	}
+}
+
+// addMatchingHolds gives a plan that has taken nothing the queues of the held messages that it could not take. Only
+// those who see all sources of a plan see the plan, so a hold is otherwise a source only if it contributes a message.
+// But without any source, the plan would be hidden from its own author.
+func (pb *planBuilder) addMatchingHolds() {
+	for _, answer := range pb.holds {
+		if len(answer.Messages)+len(answer.Refused) > 0 {
+			pb.addSource(answer.Source)
+		}
 	}
 }
 

@@ -120,6 +120,7 @@ func (p *planRecord) mayTake(m messageState) bool {
 func (p *planRecord) public(t *tx) Plan {
 	shown := p.retries().countedOnce()
 	shown.OnCopy = t.mirrored()
+	shown.Held = shown.Held.within(t.scope)
 	if len(p.Changes) > 0 {
 		shown.Changes = p.parsedChanges().Lines(loadPolicy(t).Hide.rules(), t.bodies.hasPlan(t, p))
 	}

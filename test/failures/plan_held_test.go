@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -334,4 +335,65 @@ func TestPlan_shows_its_first_body_without_hidden_values(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPlan_belongs_to_no_hold_from_which_it_takes_nothing(t *testing.T) {
+	withBrokerEnv(t, 0, func(s *brokerEnv) {
+		s.holdOrders(1, 3)
+		s.ingestAndGroup(parked("payroll", "no such employee", `{"n":1}`), parked("payroll", bankError, `{"n":2}`))
+		counted := incident.Queue{Source: incident.Source{Broker: "main", Queue: "orders"}, Consumers: 1, Held: 3}
+		must(s, s.SourceQueues().Record(s.ctx, incident.Survey{Queues: []incident.Queue{counted}}))
+		s.serveHolds()
+		for f, wantLeftOut := range map[failures.Filter]int{"employee": 0, "bank": 1} {
+			edit := s.plan(failures.Request{Kind: failures.Replay, Filter: f, IncludeHeld: true, Changes: []string{"set header.tenant=acme"}})
+			equal(s, "its messages, and the holds that it leaves out", []int{int(edit.Total), len(edit.Held.LeftOut)}, []int{1, wantLeftOut})
+			ofTeam, err := s.Within("payroll").Plans.Get(s.ctx, edit.ID)
+			must(s, err)
+			equal(s, "the holds of others that its team sees", len(ofTeam.Held.LeftOut), 0)
+		}
+	})
+}
+
+func TestMessages_Held_lists_200_and_counts_the_rest(t *testing.T) {
+	withBrokerEnv(t, 0, func(s *brokerEnv) {
+		s.holdOrders(1, 205)
+		s.hold(bankError, "postponed", func(c *broker.Capture) { c.Attempt, c.Exhausted = 1, false })
+		s.serveHolds()
+		list, err := s.Messages.Held(s.ctx, "queue:orders")
+		must(s, err)
+		equal(s, "counted and listed", []int{int(list.Total), len(list.Messages)}, []int{205, 200})
+		list, err = s.Within("payroll").Messages.Held(s.ctx, "queue:orders")
+		must(s, err)
+		equal(s, "what another team gets", int(list.Total)+len(list.Messages)+len(list.Read), 0)
+		s.wantHeld(206)
+	})
+}
+
+func TestMessages_GetHeld_opens_and_replays_one_of_two_with_the_same_id(t *testing.T) {
+	withBrokerEnv(t, 0, func(s *brokerEnv) {
+		for i, body := range []string{"first", "other"} {
+			s.hold(bankError, body, func(c *broker.Capture) {
+				c.ID = "shared"
+				c.FirstFailedAt = c.FailedAt.Add(-time.Duration(i+1) * time.Minute)
+				c.FailedAt = c.FailedAt.Add(-time.Duration(i) * time.Minute)
+			})
+		}
+		s.serveHolds()
+		list, err := s.Messages.Held(s.ctx, "queue:orders")
+		must(s, err)
+		in, key := failures.Source{Broker: "main", Queue: "orders"}, list.Messages[1].Key
+		m, err := s.Messages.GetHeld(s.ctx, in, key)
+		must(s, err)
+		equal(s, "the body", string(m.Stored.Message.Body), "other")
+		_, err = s.Within("payroll").Messages.GetHeld(s.ctx, in, key)
+		wantErrorIs(s, err, failures.ErrNotFound)
+
+		r := blindlyWithHeld
+		r.Filter = failures.HeldFilter(in, key)
+		s.awaitStage(s.start(r), failures.Finished)
+		equal(s, "the copies", s.queuedBodies("orders"), []string{"other"})
+		equal(s, "the hold", s.queuedBodies("orders.hold"), []string{"first"})
+		_, err = s.Messages.GetHeld(s.ctx, in, key)
+		wantErrorIs(s, err, failures.ErrNotFound)
+	})
 }

@@ -151,7 +151,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		updated := it.withOutcome(report, errorLines[it.seq])
 		p.updateItem(t, it.planItem, updated)
 		if to != Done {
-			p.Trial.Error = updated.note
+			p.Trial.Error = cmp.Or(updated.note, p.Trial.Error)
 		}
 		// If the consumer will retry the copy after a delay, the trial waits for that.
 		p.trial().expectRetry(t, it.message.state, report.Fate)
@@ -203,6 +203,9 @@ func highestPriorityOutcome(t *tx, all []replayOutcome, target Target) (best rep
 		isOfTarget := oneOf(report.Queue, target.Queue, "") || t.queueNames().Means(target.Broker, target.Queue, report.Queue)
 		ranksAtLeastAsHigh := outcomePriority[stateByFate[report.Fate]] >= outcomePriority[stateByFate[best.Fate]]
 		if isOfTarget && ranksAtLeastAsHigh { // of equal ones, the last wins
+			if stateByFate[report.Fate] != Done {
+				report.Error = cmp.Or(report.Error, best.Error) // see [planItem.withOutcome]
+			}
 			best = report
 		}
 	}
@@ -214,6 +217,10 @@ func highestPriorityOutcome(t *tx, all []replayOutcome, target Target) (best rep
 func (i planItem) hasOutcome() bool { return i.mark == "" && !oneOf(i.note, "", sentBeforeNote) }
 
 func (i planItem) withOutcome(report replayOutcome, errorLine string) planItem {
+	// A braked consumer holds a retry without running it. That report has no error, and must not erase the earlier one.
+	if errorLine == "" && stateByFate[report.Fate] != Done && i.hasOutcome() {
+		errorLine = i.note
+	}
 	i.failedAgainSeq = cmp.Or(report.failedAgainSeq, i.failedAgainSeq)
 	if i.mark == InDoubt { // the outcome proves that the copy has arrived
 		i.mark = ""

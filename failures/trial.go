@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -154,7 +155,8 @@ func (p *planRecord) advanceStage(t *tx) {
 	case p.reachedAll():
 		p.enterStage(t, Finished, systemAct, "finished")
 	case p.trial().failed():
-		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", tr.Failed, tr.Sent, tr.failurePhrase(), tr.Error), "stopped")
+		why := cmp.Or(tr.Error, "no error was reported; a consumer whose brake is on may hold a message without running it")
+		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", tr.Failed, tr.Sent, tr.failurePhrase(), why), "stopped")
 	case p.trial().allowance() > 0: // it has more to send first
 	case tr.tolerates(tr.Failed + withoutOutcome): // the step passes even if all of those fail
 		p.trial().passStep(t)

@@ -124,11 +124,15 @@ type console struct {
 	heldReads   heldReadCache // caches the reads of hold queues
 	replayLocks replayLocks   // keep two simultaneous presses of Replay from making two plans
 
+	lastForms sync.Map // the name of the memo of each user's last form, by userKey: see [requestContext.freeEarlierForm]
+
 	suspects sync.Map // caches the checks for a message that blocks a queue: incident.Source to cachedSuspects
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.
-func Handler(config Config) (http.Handler, error) {
+func Handler(config Config) (http.Handler, error) { return handlerOf(config, routes()) }
+
+func handlerOf(config Config, table []route) (http.Handler, error) {
 	if config.Store == nil {
 		return nil, errors.New("console: Config.Store is required")
 	}
@@ -156,7 +160,6 @@ func Handler(config Config) (http.Handler, error) {
 
 	const asPage, asAPI = false, true
 	mux := http.NewServeMux()
-	table := routes()
 	if c.Mirror != nil {
 		c.copyID = rand.Text()
 		table = append(table, temporaryCopyRoutes()...)

@@ -248,6 +248,7 @@ var parameterSpecs = map[string]parameter{
 	"plan":            {"integer", "The number of a plan"},
 	"owner":           {"string", "Who looks after the group"},
 	"note":            {"string", "A note about the group"},
+	"previous_note":   {"string", "The note that you have read. If the group has another one by now, nothing changes"},
 	"link":            {"string", "A ticket"},
 	"resolved":        {"boolean", "Whether the group is resolved"},
 	"team":            {"string", "The team whose notes change; by default each of yours in which the group occurs"},

@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
@@ -378,21 +377,7 @@ func newBarChart(g failures.Group) *barChart {
 	return &c
 }
 
-// These handlers let an operator add notes to a group, join two groups that have one cause, and split a group that
-// hides several.
-
-// annotateGroup changes those notes of a group that the request has, and leaves the others.
-func annotateGroup(rc *requestContext) (actionResult, error) {
-	a := failures.Annotation{
-		Owner:    optionalParam(rc, "owner", rc.params.text("owner")),
-		Note:     optionalParam(rc, "note", rc.params.text("note")),
-		Link:     optionalParam(rc, "link", rc.params.text("link")),
-		Resolved: optionalParam(rc, "resolved", rc.params.flag("resolved")),
-		Mute:     optionalParam(rc, "mute", parseParam(&rc.params, "mute", "a duration such as 8h", timetext.Duration)),
-		Team:     optionalParam(rc, "team", rc.params.text("team")),
-	}
-	return changeGroup(rc, func(id string) error { return rc.scopedStore.Groups.Annotate(rc.ctx, id, a, rc.whoAndWhy()) })
-}
+// These handlers let an operator join two groups that have one cause, and split a group that hides several.
 
 func joinGroup(rc *requestContext) (actionResult, error) {
 	return changeGroup(rc, func(id string) error {
@@ -428,12 +413,4 @@ func changeGroup(rc *requestContext, change func(id string) error) (actionResult
 	// The path's id may differ from g.ID, as for a group that was joined to g. The change is for the path's group.
 	err = change(rc.r.PathValue("group"))
 	return actionResult{Location: fmt.Sprint("failures/", g.ID)}, err
-}
-
-// optionalParam returns a pointer to value, or nil if the request does not have the parameter.
-func optionalParam[T any](rc *requestContext, name string, value T) *T {
-	if !rc.params.form.Has(name) {
-		return nil
-	}
-	return &value
 }

@@ -51,9 +51,8 @@ type draftPage struct {
 	hasKeyOrder    bool // some of the messages may be Kafka records
 	takesHeld      bool // it is a replay without changes, and a server can replay held messages
 
-	Policy         failures.Policy
-	Admin          bool
-	IdempotencyKey string // for the form, so that a double click makes one plan
+	Policy failures.Policy
+	Admin  bool
 }
 
 // plannableFilter returns the request's filter without the states from which a plan takes nothing, so that the question
@@ -90,7 +89,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, IdempotencyKey: randomID(), IncludesSent: len(r.Again()) > 0}
+	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, IncludesSent: len(r.Again()) > 0}
 	page.Unread = unread
 	page.Edit = wantsEdit(rc)
 	page.Origin = rc.params.questionOrigin()

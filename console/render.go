@@ -110,9 +110,23 @@ func templateFor(page, root string) (*template.Template, error) {
 
 // render writes a page that shows view. It writes nothing if the template fails.
 func (rc *requestContext) render(status int, page string, view any) error {
+	html, err := rc.renderPage(status, page, view)
+	if err == nil {
+		rc.writePage(status, html)
+	}
+	return err
+}
+
+func (rc *requestContext) writePage(status int, html string) {
+	rc.w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	rc.w.WriteHeader(status)
+	_, _ = rc.w.Write([]byte(withFormKeys(html))) // an error means that the client has left
+}
+
+func (rc *requestContext) renderPage(status int, page string, view any) (html string, err error) {
 	t, err := templateFor(page, rc.relativeRoot())
 	if err != nil {
-		return err
+		return "", err
 	}
 	data := templateData{
 		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(),
@@ -129,13 +143,8 @@ func (rc *requestContext) render(status int, page string, view any) error {
 		data.Temporary = rc.isTemporary()
 	}
 	var out bytes.Buffer
-	if err := t.Execute(&out, data); err != nil {
-		return err
-	}
-	rc.w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	rc.w.WriteHeader(status)
-	_, _ = rc.w.Write([]byte(escapeInvisible(out.String()))) // an error means that the client has left
-	return nil
+	err = t.Execute(&out, data)
+	return escapeInvisible(out.String()), err
 }
 
 // returnPath returns the page that a user should get after signing in: the requested one, or else the one in the

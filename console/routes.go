@@ -28,6 +28,9 @@ type route struct {
 	// itself, because newer consumers may add fields that the check of parameters would refuse.
 	takesReport bool
 
+	// acts says whether a POST with these parameters changes something, and so must not run twice. If it is nil, all do.
+	acts func(*params) bool
+
 	servesHTML, servesAPI bool                               // whether it exists at its own path, and under apiPrefix
 	page                  string                             // the template that shows the result
 	result                reflect.Type                       // the type that run returns
@@ -82,7 +85,7 @@ func messageRoutes() []route {
 		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").stoppable(),
 		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q").stoppable(),
 		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", listParams...).withPage("failure").inOneSnapshot().stoppable(),
-		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "link", "resolved", "mute", "team", "why"),
+		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "previous_note", "link", "resolved", "mute", "team", "why"),
 		newRoute("POST /failures/{group}/join", Operator, joinGroup, "Show a group as part of another", "to", "why"),
 		newRoute("POST /failures/{group}/part", Operator, unjoinGroup, "Undo a join", "why"),
 		newRoute("POST /failures/{group}/split", Operator, splitGroup, "Give each value behind one #, or of a field, a group of its own", "blank", "field", "why"),
@@ -95,16 +98,16 @@ func messageRoutes() []route {
 		newRoute("POST /search/stop", Reader, stopSearch, "Stop your running requests with this filter", "q").onlyAPI(),
 		newRoute("GET /messages/{number}", Reader, showMessage, "One message; operators also get its headers and body", "raw", "typed", "bytes").withPage("message").inOneSnapshot(),
 		newRoute("GET /messages/{number}/body", Operator, downloadBody, "The body as a file, without hidden values"),
-		newRoute("POST /messages/{number}/reveal", Operator, revealMessage, "One message with its hidden values; this is logged", "why").withPage("message"),
+		newRoute("POST /messages/{number}/reveal", Operator, revealMessage, "One message with its hidden values; this is logged", "why").withPage("message").onlyReads(),
 		newRoute("POST /messages/{number}/original", Operator, fetchOriginal, "For the command: one whole message; this is logged if it has hidden values", "why").onlyAPI(),
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").onlyHTML(),
-		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").onlyHTML(),
+		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").onlyHTML().onlyReads(),
 		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", editParams...),
-		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines; hidden values need without_hidden; this is logged", "q", "without_hidden", "why").stoppable(),
+		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines; hidden values need without_hidden; this is logged", "q", "without_hidden", "why").stoppable().onlyReads(),
 		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").requireAllQueues(),
 		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").requireAllQueues(),
 		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").requireAllQueues().onlyHTML(),
-		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").requireAllQueues(),
+		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").requireAllQueues().onlyReadsWithout("confirm"),
 
 		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from", "size").withPage("plans"),
 		newRoute("GET /plans.csv", Reader, plansCSV, "All plans as CSV"),
@@ -147,7 +150,7 @@ func queueRoutes() []route {
 		newRoute("POST /queue/take", Operator, steerQueue(queuestate.Take), "Say that you look after its incident", "broker", "queue", "why"),
 		newRoute("POST /queue/snooze", Operator, steerQueue(queuestate.Snooze), "Announce nothing of its incident for a while", "broker", "queue", "duration", "why"),
 		newRoute("POST /queue/suspects", Operator, findSuspects, "Find the message that blocks another library's consumer; this parks nothing",
-			"broker", "queue", "suspect", "message_id", "q", "observe", "wait", "side_effects", "accept_risk", "why").withPage("park"),
+			"broker", "queue", "suspect", "message_id", "q", "observe", "wait", "side_effects", "accept_risk", "why").withPage("park").onlyReadsWithout("side_effects"),
 		newRoute("POST /queue/park", Operator, parkByHand, "Park such messages; see parked, must_stop and refusal in the result",
 			"broker", "queue", "suspect", "count", "wait", "side_effects", "accept_risk", "why").withPage("park"),
 		newRoute("POST /consumers", Operator, receiveReport, "For consumers, also with the role reporter: report, and get the queue's settings").forReports(),

@@ -75,6 +75,10 @@ type Group struct {
 	Joined []string `json:"joined,omitempty"`
 	Blanks []Blank  `json:"blanks,omitempty"`
 
+	// JoinedNotes has the notes of the joined groups that differ from this one's, by their id. A group has one for each
+	// team. Only [Groups.Get] sets it.
+	JoinedNotes map[string][]string `json:"joined_notes,omitempty"`
+
 	// Split is the # of the title, counted from 1, at which [Groups.Split] has split the group, or else 0. Each value
 	// of that # now has a group of its own.
 	Split int `json:"split,omitempty"`
@@ -267,6 +271,7 @@ func (gs Groups) Get(ctx context.Context, id string) (found Group, err error) {
 		maskTitles(t, one)
 		addExamples(t, one)
 		one[0].addSettingHint(t)
+		one[0].addJoinedNotes(t)
 		found = one[0]
 		return err
 	})

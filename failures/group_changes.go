@@ -6,13 +6,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/store"
 )
 
 // This file has the changes that people make to groups: notes, joins and splits. A joined group keeps its messages, and
@@ -40,9 +43,11 @@ func (gs Groups) change(ctx context.Context, id string, by Act, action string, d
 			isOfOtherGroup := func(b *namedBin) bool { return g.ID != g.Root && b.group != g.ID }
 			sources = sourcesOf(slices.DeleteFunc(binsOfGroups(t, g.Root), isOfOtherGroup))
 		}
+		updatePlans := trackPlanGroups(t, nil)
 		detail, err := do(t, g)
 		if err == nil {
 			g.saveChanged(t)
+			updatePlans()
 			by.auditFor(t, sources, Event{Action: action, Group: g.ID, Detail: detail})
 		}
 		return err
@@ -55,11 +60,60 @@ func (g *groupRecord) saveChanged(t *tx) {
 	g.save(t)
 }
 
-// Annotation changes the [Notes] of a group. A field that is nil changes nothing. A Mute of 0 ends a mute.
+// trackPlanGroups keeps [Preview].Groups of the open plans true, because a group's page and its advice find a plan by
+// them. Call it before messages change their group, and its result afterwards. seqs are their numbers, or nil for any.
+func trackPlanGroups(t *tx, seqs []int64) (update func()) {
+	plans := slices.DeleteFunc(openPlans(t), func(p *planRecord) bool { return p.Stage == Choosing })
+	before := make([]map[string]int64, len(plans))
+	for i, p := range plans {
+		before[i] = p.countItemsByGroup(t, seqs)
+	}
+	return func() {
+		for i, p := range plans {
+			if after := p.countItemsByGroup(t, seqs); !maps.Equal(before[i], after) {
+				p.replaceGroupCounts(t, before[i], after)
+			}
+		}
+	}
+}
+
+func (p *planRecord) countItemsByGroup(t *tx, seqs []int64) map[string]int64 {
+	where, args := `i.plan_id = $1`, sqlArgs{p.ID}
+	if seqs != nil { // see [planRecord.itemsAt]
+		where, args = `i.plan_id + 0 = $1 AND -i.seq = ANY($2)`, sqlArgs{p.ID, negated(seqs)}
+	}
+	counts := map[string]int64{}
+	var group string
+	var n int64
+	t.Each(`SELECT g.root, count(*) FROM {items} i JOIN {states} s ON s.seq = i.seq JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id
+		WHERE `+where+` AND i.mark <> 'refused' GROUP BY g.root`, args, sqlArgs{&group, &n}, func() { counts[group] = n })
+	return counts
+}
+
+func (p *planRecord) replaceGroupCounts(t *tx, before, after map[string]int64) {
+	for group, n := range before {
+		listed := min(n, p.Groups[group])
+		p.Groups[group] -= listed
+		p.Groups["others"] -= n - listed // see [addCount]
+	}
+	maps.DeleteFunc(p.Groups, func(_ string, n int64) bool { return n <= 0 })
+	for _, group := range textfmt.LargestFirst(after) {
+		addCount(&p.Groups, group, after[group])
+		t.InsertMissing(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT id, CAST($1 AS integer) FROM {groups} WHERE id = $2`, p.ID, group)
+	}
+	p.save(t)
+}
+
+// Annotation changes the [Notes] of a group. A field that is nil changes nothing. A Mute of 0 ends a mute. A text of
+// more than 4,096 bytes is refused.
 type Annotation struct {
 	Owner, Note, Link *string
 	Resolved          *bool
 	Mute              *time.Duration
+
+	// PreviousNote is the note that the person has read. If it is set, and the group has another one by now, a change
+	// of the note fails with [ErrConflict].
+	PreviousNote *string
 
 	// Team limits the change to the notes of one team, or with "" to those of the queues without a team.
 	// With nil, it is for each team that the store's scope has in the group.
@@ -76,7 +130,7 @@ func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) 
 		switch {
 		case g.Root != g.ID:
 			return errorf(ErrConflict, "group %s was joined to group %s: change that one", g.ID, g.Root)
-		case a == Annotation{Team: a.Team}: // all other fields are nil
+		case a == Annotation{Team: a.Team, PreviousNote: a.PreviousNote}: // all other fields are nil
 			return errorf(ErrInvalid, "say what to change in group %s", g.ID)
 		case t.hasTeams():
 			err = annotateTeams(t, g, a, by)
@@ -97,18 +151,27 @@ func (g *groupRecord) annotate(t *tx, a Annotation, by Act) error {
 	if err := t.scope.checkWritable(t, g); err != nil {
 		return err
 	}
-	detail := a.applyTo(&g.Notes, by, t.Now)
-	by.audit(t, Event{Action: "group changed", Group: g.ID, Detail: detail})
-	return nil
+	detail, err := a.applyTo(&g.Notes, by, t.Now)
+	if err == nil {
+		by.audit(t, Event{Action: "group changed", Group: g.ID, Detail: detail})
+	}
+	return err
 }
 
 // applyTo changes the notes, and describes the changes for the audit log.
-func (a Annotation) applyTo(notes *Notes, by Act, now time.Time) string {
+func (a Annotation) applyTo(notes *Notes, by Act, now time.Time) (detail string, err error) {
+	if a.Note != nil && a.PreviousNote != nil && !oneOf(notes.Note, *a.PreviousNote, *a.Note) {
+		return "", errorf(ErrConflict, "nothing was changed, because somebody else has changed the note to %q", notes.Note)
+	}
 	var changes []string
 	set := func(name string, field, to *string) {
-		if to != nil {
-			*field = sanitize(*to, maxNote)
-			changes = append(changes, fmt.Sprintf("%s %q", name, *field))
+		if to == nil {
+			return
+		}
+		*field = store.Text(*to)
+		changes = append(changes, fmt.Sprintf("%s %q", name, *field))
+		if len(*field) > maxNote {
+			err = errorf(ErrInvalid, "nothing was changed, because the %s has %d bytes, and may have %d", name, len(*field), maxNote)
 		}
 	}
 	set("owner", &notes.Owner, a.Owner)
@@ -129,7 +192,7 @@ func (a Annotation) applyTo(notes *Notes, by Act, now time.Time) string {
 		notes.MutedUntil = now.Add(*a.Mute)
 		changes = append(changes, fmt.Sprintf("muted for %v", *a.Mute))
 	}
-	return strings.Join(changes, ", ")
+	return strings.Join(changes, ", "), err
 }
 
 // Join shows a group as part of another one, with all its later failures.
@@ -169,7 +232,7 @@ func (gs Groups) Part(ctx context.Context, id string, by Act) error {
 // Split gives each value behind one # of the title a group of its own, for the stored messages and for later ones.
 // blank says which #, counted from 1. If Split is interrupted, call it again. To undo it, join the new groups.
 func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error {
-	err := gs.change(ctx, id, by, "group split", func(_ *tx, g *groupRecord) (string, error) {
+	err := gs.change(ctx, id, by, "group split", func(t *tx, g *groupRecord) (string, error) {
 		switch {
 		case blank < 1 || blank > len(g.Blanks):
 			return "", errorf(ErrInvalid, "group %s can be split at %d places, so not at number %d", g.ID, len(g.Blanks), blank)
@@ -182,12 +245,24 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 		}
 		id = g.ID // the caller may have given only its start
 		g.Split = blank
+		g.separateParts(t, func(part *groupRecord) bool { return part.PartBy == "" && part.WholeTitle == g.unsplitTitle() })
 		return fmt.Sprintf("at # number %d", blank), nil
 	})
 	if err != nil {
 		return err
 	}
 	return gs.regroup(ctx, id)
+}
+
+// separateParts undoes the joins with which a person has undone an earlier split of g. A part keeps its id and its
+// messages while it is joined, so the same split would otherwise change nothing.
+func (g *groupRecord) separateParts(t *tx, isPart func(*groupRecord) bool) {
+	for _, member := range queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE root = $1 AND id <> root`, g.Root) {
+		if member.ID != g.ID && isPart(member) {
+			member.Root = member.ID
+			member.save(t)
+		}
+	}
 }
 
 // regroup moves the messages of a group that was just split into its parts.
@@ -200,7 +275,10 @@ func (gs Groups) regroup(ctx context.Context, id string) error {
 				for _, m := range parsed {
 					m.mask(rules)
 				}
+				_, numbers := indexBySeq(parsed)
+				updatePlans := trackPlanGroups(t, numbers)
 				parts := regroupMessages(t, parsed)
+				updatePlans()
 				for _, part := range groupsByID(t, parts) {
 					part.SplitAt = t.Now
 					part.save(t)
@@ -242,6 +320,7 @@ func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
 	}
 	err = gs.change(ctx, whole.ID, by, "group split", func(t *tx, g *groupRecord) (string, error) {
 		if g.ByField != nil && g.ByField.Field == field { // a repeated call, which must keep the salt
+			g.separateParts(t, func(part *groupRecord) bool { return slices.Contains(g.ByField.Parts, part.ID) })
 			return "by " + field, nil
 		}
 		if g.hasSeparateParts(t) {

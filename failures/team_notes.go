@@ -116,7 +116,10 @@ func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 			return errSharedGroup(g)
 		}
 		notes := before.of(t, team)
-		detail := a.applyTo(&notes, by, t.Now)
+		detail, err := a.applyTo(&notes, by, t.Now)
+		if err != nil {
+			return err
+		}
 		stored = stored.with(sourcesByTeam[team], notes)
 		if team != "" {
 			detail = "for " + team + ": " + detail
@@ -251,4 +254,48 @@ func loadOwners(t *tx, ids []string) func(group, team string) string {
 		}
 		return cmp.Or(stored[failuredb.PrefixNotes+group].withNotesBeforeTeams(t, g, bins[group]).of(t, team).Owner, team)
 	}
+}
+
+// addJoinedNotes fills JoinedNotes, so that a join hides nothing that somebody has written.
+func (g *Group) addJoinedNotes(t *tx) {
+	if len(g.Joined) == 0 {
+		return
+	}
+	var stored map[string]groupNotes
+	var bins []*namedBin
+	if t.hasTeams() {
+		stored = loadSettings[groupNotes](t, notesKeys(g.Joined)...)
+		bins = binsOfGroups(t, g.ID)
+	}
+	g.JoinedNotes = map[string][]string{}
+	for id, joined := range groupsByID(t, g.Joined) {
+		add := func(note, shown string) {
+			if !oneOf(note, "", shown) && !oneOf(note, g.JoinedNotes[id]...) {
+				g.JoinedNotes[id] = append(g.JoinedNotes[id], note)
+			}
+		}
+		if !t.hasTeams() {
+			add(joined.Notes.Note, g.Note)
+		}
+		ownBins := slices.DeleteFunc(slices.Clone(bins), func(b *namedBin) bool { return b.group != id })
+		for _, team := range g.Teams { // those that the caller may see
+			add(stored[failuredb.PrefixNotes+id].withNotesBeforeTeams(t, joined, ownBins).of(t, team.Team).Note, team.Note)
+		}
+	}
+}
+
+// ReplacedNotes returns the notes that a would replace or remove. Tell the person, who may not have seen them.
+func (g *Group) ReplacedNotes(a Annotation) (replaced []string) {
+	all := g.Teams
+	if len(all) == 0 {
+		all = []TeamNotes{{Notes: g.Notes}}
+	}
+	for _, team := range all {
+		isChanged := a.Note != nil && (a.Team == nil || *a.Team == team.Team)
+		isKept := isChanged && strings.Contains(*a.Note, team.Note)
+		if isChanged && !isKept && !oneOf(team.Note, replaced...) {
+			replaced = append(replaced, team.Note)
+		}
+	}
+	return replaced
 }

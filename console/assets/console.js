@@ -76,6 +76,20 @@ function dress() {
   }
 }
 
+// A form's key must be the same for both halves of a double click. And once somebody types into a field, updates no longer
+// show its newer text, so its hidden twin must go on naming the text that they have seen.
+const typedInto = new WeakSet();
+function belongsToWhatWasShown(node) {
+  if (node.type !== "hidden") return false;
+  return node.name === "once" || (node.name.startsWith("previous_") && typedInto.has(node.form.elements[node.name.slice("previous_".length)]));
+}
+
+// renewFormKeys is for a page that Back has brought from the browser's memory. Sending one of its forms again is no double click.
+function renewFormKeys() {
+  const key = crypto.getRandomValues(new Uint32Array(8)).join("-");
+  for (const input of all("input[name=once]")) input.value = key;
+}
+
 // morph makes a node look like another, and keeps the nodes that stay. With them stay ticks, typed text, the focus and the
 // scroll position. Children belong together by their ids, or else by their order.
 function morph(node, wanted) {
@@ -83,6 +97,7 @@ function morph(node, wanted) {
     if (node.nodeValue !== wanted.nodeValue) node.nodeValue = wanted.nodeValue;
     return;
   }
+  if (belongsToWhatWasShown(node) && node.name === wanted.name) return;
   for (const name of node.getAttributeNames()) if (name !== "open" && !wanted.hasAttribute(name)) node.removeAttribute(name);
   for (const { name, value } of wanted.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
 
@@ -216,22 +231,50 @@ const search = {
 // question shows the form of a replay as a dialog, so that the person stays with the error. On any trouble it opens the form's page.
 const question = {
   isAskedBy: (address) => address.origin === location.origin && address.pathname.endsWith("/plans/new") && address.searchParams.get("kind") === "replay",
-  pending: null,
+  pending: null, address: "",
 
-  async open(address) {
+  // typed has the values of a question that Back opens again.
+  async open(address, typed) {
     const dialog = one("#ask");
     const waiting = Object.assign(document.createElement("p"), { className: "card question dim", textContent: "Counting…" });
     const request = new AbortController();
     question.pending = request;
+    question.address = String(address);
     dialog.replaceChildren(waiting);
-    dialog.showModal();
+    if (!dialog.open) dialog.showModal();
     try {
       const response = await fetch(address, { signal: request.signal });
       const form = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("#question");
       if (!response.ok || !form) throw new Error("no question");
       question.show(form, address);
+      if (typed) question.fill(new URLSearchParams(typed));
     } catch {
-      if (!request.signal.aborted) location.assign(address);
+      if (request.signal.aborted) return;
+      if (typed) dialog.close(); // going forward again would trap whoever wants to go further back
+      else location.assign(address);
+    }
+  },
+
+  fields: () => all("#ask input:not([type=hidden])"),
+
+  // The dialog has no address of its own. So the page's entry in the history keeps it, once it is answered.
+  keep() {
+    const typed = question.fields().filter((input) => input.type !== "checkbox" || input.checked).map((input) => [input.name, input.value]);
+    remember({ question: { address: question.address, typed } });
+  },
+
+  reopen() {
+    const { address, typed } = history.state.question;
+    remember({ question: null });
+    question.open(new URL(address), typed);
+  },
+
+  fill(typed) {
+    for (const input of question.fields()) {
+      if (input.type === "checkbox") input.checked = typed.has(input.name, input.value);
+      else input.value = typed.get(input.name) ?? "";
+      if (input.closest("details") && (input.type === "checkbox" ? input.checked : input.value)) input.closest("details").open = true;
+      question.relabel({ target: input });
     }
   },
 
@@ -271,7 +314,8 @@ function submitted(event) {
   address.search = new URLSearchParams(data);
   if (target.method === "get" && question.intercept(event, address)) return;
   if (submitter?.name === "start") submitter.textContent = "Starting…";
-  if (!target.closest("#ask")) search.follow(data.get("q"));
+  if (target.closest("#ask")) question.keep();
+  else search.follow(data.get("q"));
 }
 
 function clicked(event) {
@@ -347,6 +391,7 @@ addEventListener("DOMContentLoaded", () => {
   live.pulse = document.body.dataset.pulse;
   dress();
   addEventListener("keydown", key);
+  addEventListener("input", ({ target }) => typedInto.add(target));
   addEventListener("change", keepTicks);
   addEventListener("change", question.relabel);
   addEventListener("submit", submitted);
@@ -359,9 +404,11 @@ addEventListener("DOMContentLoaded", () => {
   addEventListener("pagehide", () => live.source?.close());
 });
 
-addEventListener("pageshow", () => {
+addEventListener("pageshow", ({ persisted }) => {
   search.forget();
-  one("#ask").close(); // Back may bring the page with its question open
+  if (persisted) renewFormKeys();
+  if (history.state?.question) question.reopen();
+  else one("#ask").close();
   document.getElementById(history.state?.row)?.querySelector(".row")?.focus();
   for (const box of tickBoxes()) if (history.state?.ticks?.includes(box.value)) box.checked = true;
   dress();

@@ -36,8 +36,15 @@ func newGroupSet(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 			Owner: ifGiven(cmd, "owner", owner), Note: ifGiven(cmd, "note", note), Link: ifGiven(cmd, "link", link),
 			Resolved: ifGiven(cmd, "resolved", resolved), Mute: ifGiven(cmd, "mute", mute), Team: ifGiven(cmd, "team", team),
 		}
+		before, err := session.Groups.Get(ctx, args[0])
+		if err != nil {
+			return err
+		}
 		if err := session.Groups.Annotate(ctx, args[0], a, session.AuditAction(why)); err != nil {
 			return err
+		}
+		for _, replaced := range before.ReplacedNotes(a) {
+			session.Warnf("this has replaced the note %q", replaced)
 		}
 		return session.ReportAction("changed", args[0], "changed group "+args[0])
 	})

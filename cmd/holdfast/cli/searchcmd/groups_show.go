@@ -84,6 +84,9 @@ func (o overview) printDetails(g failures.Group) {
 		out.Field(fmt.Sprintf("values of # %d", i+1), values)
 	}
 	out.Lines("notes", o.notesText(g.Notes))
+	for _, id := range g.Joined {
+		out.Lines("note of "+id, strings.Join(g.JoinedNotes[id], "\n"))
+	}
 	if g.Muted {
 		out.Field("muted until", localTime(g.MutedUntil))
 	}

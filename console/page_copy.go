@@ -89,7 +89,7 @@ func deadLetterQueuesOf(rc *requestContext, source incident.Source) ([]string, e
 // isTemporary is true in the command holdfast console, where nothing outlasts the copy. It is false for a holdfast
 // serve that only watches the queues. That has a Mirror too, but keeps the queues' states, the sign-ins and the audit
 // log in a lasting store.
-func (c *console) isTemporary() bool { return c.Mirror != nil && c.Store.Durable() == c.Store }
+func (c *console) isTemporary() bool { return c.Mirror != nil && c.Mirror.Temporary() }
 
 // noteVisit tells the mirror that somebody is looking at the copy, which may make it count and read the queues. A
 // program that only polls the queues' states does not count as a visitor, so it causes no reads.

@@ -38,14 +38,20 @@ type MirrorConfig struct {
 	Driver broker.Sifter
 	Rules  func(ctx context.Context, queue string) QueueRules
 
-	// Find lists the queues. Each refresh calls it again.
+	// Find lists the queues. Each refresh calls it again. Unless the mirror is Temporary, so does each count, and it must
+	// return at once.
 	Find func(context.Context) ([]MirrorSource, error)
 
 	// Unread returns texts for people about what the last Find has left out. It must not block, and may be nil.
 	Unread func() []string
 
-	// AcceptCharge allows the first read to have side effects, such as counting towards a delivery limit. It does not
-	// apply to later reads.
+	// Temporary says that a person has started the mirror, and that no database outlasts it. It then copies all messages
+	// at its start, however many they are. Otherwise it may run for months with nobody looking, so it reads little until
+	// somebody asks, and its size is limited.
+	Temporary bool
+
+	// AcceptCharge allows the first read of a Temporary mirror to have side effects, such as counting towards a delivery
+	// limit. It does not apply to later reads.
 	AcceptCharge bool
 
 	// Folder outlasts the mirror. It gets the originals of edited messages, and the last number that a message has had.
@@ -84,10 +90,7 @@ type Mirror struct {
 	outcomes mirrorOutcomes
 	folder   string // see [MirrorConfig].Folder
 
-	// unattended is true for a mirror from [Server.NewMirror], which may run for months with nobody watching. Unless a
-	// person asks, it reads little, and only where that is harmless.
-	unattended bool
-	visitedAt  atomic.Int64 // the last [Mirror.Visit], in Unix seconds
+	visitedAt atomic.Int64 // the last [Mirror.Visit], in Unix seconds
 
 	mu               sync.Mutex
 	queues           []*mirroredQueue // only grows
@@ -103,18 +106,27 @@ type refreshRequest struct {
 
 func anyQueue(string, string) bool { return true }
 
-// NewMirror returns a mirror that keeps its copies in s. It creates the tables there, so s must be new. It also returns
-// the error of the first Find.
+// NewMirror returns a Temporary mirror without a server, which keeps its copies in s. It creates the tables there, so s
+// must be new. It also returns the error of the first Find.
 func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
+	c.Temporary = true
 	m, err := newMirror(ctx, s, []MirrorConfig{c})
 	if err != nil {
 		return nil, err
 	}
+	return m, m.prepareFirstRead(ctx)
+}
+
+// Temporary returns [MirrorConfig].Temporary of the first broker.
+func (m *Mirror) Temporary() bool { return m.brokers[0].Temporary }
+
+// prepareFirstRead lists the queues that a temporary mirror reads when it begins to run.
+func (m *Mirror) prepareFirstRead(ctx context.Context) (err error) {
 	if m.folder, err = statedir.Create(m.folder); err != nil {
-		return nil, fmt.Errorf("a temporary copy must remember its last number: %w", err)
+		return fmt.Errorf("a temporary copy must remember its last number: %w", err)
 	}
-	m.pendingRefreshes = 1 // the first read, which Run makes
-	return m, m.findQueues(ctx)
+	m.pendingRefreshes = 1
+	return m.findQueues(ctx)
 }
 
 // newMirror creates the temporary store and its server. It takes the policy, the logger and the folder from the
@@ -163,7 +175,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 	defer m.outcomes.close()
 	background.Go(func() { m.outcomes.record(ctx, m) })
 	background.Go(func() { m.readLoop(ctx) })
-	if m.unattended {
+	if m.store.db.serverDB != nil {
 		background.Go(func() { m.forwardAudit(ctx) })
 	}
 	return m.server.Run(ctx)
@@ -172,9 +184,9 @@ func (m *Mirror) Run(ctx context.Context) error {
 // readLoop makes all reads that update the copies, one at a time, until ctx ends. Between requests, it watches for
 // replayed messages that fail again, and counts the queues while somebody looks at them.
 func (m *Mirror) readLoop(ctx context.Context) {
-	if !m.unattended {
+	if m.Temporary() {
 		accepts := func(string, string) bool { return m.brokers[0].AcceptCharge }
-		m.readAll(ctx, nil, refreshRequest{wants: anyQueue, accepts: accepts}) // NewMirror has listed the queues
+		m.readAll(ctx, nil, refreshRequest{wants: anyQueue, accepts: accepts}) // prepareFirstRead has listed the queues
 	}
 	var countedAt time.Time
 	for pause := time.Second; ctx.Err() == nil; {
@@ -249,7 +261,7 @@ func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
 	}
 	for _, source := range sources {
 		if known[source.Queue] == nil {
-			if m.unattended && source.Messages == 0 { // there may be thousands of empty ones
+			if !m.Temporary() && source.Messages == 0 { // there may be thousands of empty ones
 				continue
 			}
 			q, err := m.addQueue(ctx, c, source)
@@ -270,7 +282,7 @@ func (m *Mirror) addQueue(ctx context.Context, c MirrorConfig, source MirrorSour
 	}
 	q := &mirroredQueue{Intake: intake, mirror: m, driver: c.Driver, logger: m.server.tasks.Logger}
 	q.state.MirrorQueue = MirrorQueue{Broker: c.Broker, Queue: source.Queue, Messages: source.Messages}
-	if m.unattended { // no read follows at once, so all its messages count as newer than the copy
+	if !m.Temporary() { // no read follows at once, so all its messages count as newer than the copy
 		q.state.Messages = 0
 		q.state.Newer = source.Messages
 	}
@@ -421,10 +433,10 @@ func withScanDigest(m *broker.Stored) incomingMessage {
 // readAllowance is how much one read may copy.
 type readAllowance struct{ messages, bytes int }
 
-// roomFor returns how much a read of q may copy. Only the long-lived mirror of [Server.NewMirror] has limits, which all
-// its queues share.
+// roomFor returns how much a read of q may copy. A temporary mirror has no limits. All queues of any other share
+// them.
 func (m *Mirror) roomFor(q *mirroredQueue) readAllowance {
-	if !m.unattended {
+	if m.Temporary() {
 		return readAllowance{math.MaxInt, math.MaxInt}
 	}
 	room := readAllowance{maxCopiedMessages, maxCopiedBytes}

@@ -18,7 +18,7 @@ const (
 	// In the store of a mirror, how many numbers below counterArrived belong to other mirrors.
 	counterSkipped = "skipped"
 
-	// numbersCounter is the counter in [MirrorConfig].Folder, for a mirror without a server.
+	// numbersCounter is the counter in [MirrorConfig].Folder, for a temporary mirror.
 	numbersCounter = "last-message-number"
 )
 
@@ -28,10 +28,10 @@ func (m *Mirror) reserveNumbers(ctx context.Context, n int) (first int64, err er
 	switch {
 	case n == 0:
 		return 0, nil
-	case m.unattended:
-		last, err = addToCounter(ctx, m.store.db.lasting(), counterCopiedMessages, int64(n))
-	default:
+	case m.Temporary():
 		last, err = statedir.Add(m.folder, numbersCounter, int64(n))
+	default:
+		last, err = addToCounter(ctx, m.store.db.lasting(), counterCopiedMessages, int64(n))
 	}
 	return last - int64(n) + 1, err
 }

@@ -345,13 +345,17 @@ func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (curren
 	return current
 }
 
-// answerSample answers a [sampleRequest].
-func (m *Mirror) answerSample(ctx context.Context, request sampleRequest) {
-	// The mirror inside serve gets its list of queues from the server, which reports its own errors. Any other mirror
-	// would have to list the whole broker, so it keeps its list.
-	if m.unattended {
+// followServersList takes the server's latest list of queues. The server reports its own errors. A temporary mirror
+// would have to list the whole broker, so it keeps its list until a refresh.
+func (m *Mirror) followServersList(ctx context.Context) {
+	if !m.Temporary() {
 		_ = m.findQueues(ctx)
 	}
+}
+
+// answerSample answers a [sampleRequest].
+func (m *Mirror) answerSample(ctx context.Context, request sampleRequest) {
+	m.followServersList(ctx)
 	var current []int64
 	for _, q := range m.allQueues() {
 		if q.brokerName != request.brokerName || !slices.Contains(request.queues, q.queue) {
@@ -413,8 +417,7 @@ func mostFrequentRecentGroup(t *tx, queueIDs []int64, e *incident.Entry, sampleS
 }
 
 // This section has what a [Mirror] does without being asked. While somebody looks at its pages, it counts the queues,
-// to show that the copies are outdated. The mirror inside holdfast serve, which is called unattended, also reads them
-// again, where that is harmless.
+// to show that the copies are outdated, and reads them again where that is harmless.
 
 const (
 	// A mirror counts its queues every recountInterval, until visitDuration after a visit.
@@ -426,18 +429,21 @@ const (
 	// from other readers for a moment.
 	rereadPause = time.Minute
 
-	// These bound the mirror of [Server.NewMirror].
-	maxUnattendedMessages = 10_000    // messages in a queue that it reads without a person's request
-	maxCopiedMessages     = 100_000   // in all its queues together
-	maxCopiedBytes        = 256 << 20 // likewise
+	// maxUnattendedMessages is the length of the longest queue that is read without a person's request.
+	maxUnattendedMessages = 10_000
+
+	// These bound all queues of a mirror together, unless it is temporary.
+	maxCopiedMessages = 100_000
+	maxCopiedBytes    = 256 << 20
 )
 
 // NewMirror returns a mirror, and its temporary store, for failure queues whose messages the server leaves on the
 // broker. The server's notifications then name the errors in those queues. It exists for holdfast serve. Call it before
 // [Server.Run], and run the mirror too.
 //
-// copies must be a new database. Each Find must return at once. If the first broker has no Policy, the mirror takes
-// that of the server's [ServerConfig]. It does not read the policy that is stored in the server's database.
+// copies must be a new database. If the first broker has no Policy, the mirror takes that of the server's
+// [ServerConfig]. It does not read the policy that is stored in the server's database. For a Temporary mirror, it also
+// returns the error of the first Find.
 func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...MirrorConfig) (*Mirror, *Store, error) {
 	if len(brokers) == 0 {
 		return nil, nil, errorf(ErrInvalid, "a mirror needs a broker")
@@ -450,13 +456,15 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	if err != nil {
 		return nil, nil, err
 	}
-	m.unattended = true
-	s.incidents.texts.mirror = m
 	s.restores.onlyWatches = true // tells the detector of restored backups that the server leaves messages on the broker
 	// Link the temporary store to the server's own, for [Store.Durable].
 	linked := m.store.db
 	linked.serverDB = &s.store.db
 	m.store = storeOn(linked)
+	if m.Temporary() { // it has no alarms, so nothing is read for them
+		return m, m.store, m.prepareFirstRead(ctx)
+	}
+	s.incidents.texts.mirror = m
 	return m, m.store, nil
 }
 
@@ -481,15 +489,13 @@ func (m *Mirror) isVisited() bool {
 }
 
 // recount counts the queues to find out which copies are outdated, beginning with the one that was counted longest ago.
-// An unattended mirror also renews those copies, where that is harmless.
+// It also renews those copies, where that is harmless.
 func (m *Mirror) recount(ctx context.Context) {
-	if m.unattended {
-		_ = m.findQueues(ctx) // the list comes from the server, which reports its own errors
-	}
+	m.followServersList(ctx)
 	due := slices.DeleteFunc(slices.Clone(m.allQueues()), func(q *mirroredQueue) bool {
 		state := q.snapshot()
-		// An unattended mirror skips a queue if the server's own count shows no change.
-		return m.unattended && state.source.Messages == state.Messages && state.Newer == 0
+		// Skip a queue if the server's latest list shows no change.
+		return !m.Temporary() && state.source.Messages == state.Messages && state.Newer == 0
 	})
 	slices.SortStableFunc(due, func(a, b *mirroredQueue) int { return a.countedAt.Compare(b.countedAt) })
 	began := time.Now()
@@ -528,7 +534,7 @@ func (q *mirroredQueue) recordCount(ctx context.Context, described readcost.Queu
 	before := q.snapshot()
 	count := described.Messages
 	// Some brokers cannot count without taking messages, so the server's count may be the better one.
-	if described.Approximate && q.mirror.unattended && !before.hasOutdatedCount() {
+	if described.Approximate && !q.mirror.Temporary() && !before.hasOutdatedCount() {
 		count = max(count, before.source.Messages)
 	}
 	newer := max(count-before.Messages, 0)
@@ -555,10 +561,10 @@ func (s mirrorState) hasOutdatedCount() bool {
 	return at.Before(s.removedAt) || at.Before(s.ReadAt)
 }
 
-// readUnattended lets an unattended mirror read a queue without a person's request, if the queue is small and the read
-// is harmless. It leaves alone a queue that may have live work.
+// readUnattended reads a queue without a person's request, if the queue is small and the read is harmless. It leaves
+// alone a queue that may have live work.
 func (q *mirroredQueue) readUnattended(ctx context.Context, described readcost.Queue) {
-	if !q.mirror.unattended || q.snapshot().mayHaveLiveWork() {
+	if q.snapshot().mayHaveLiveWork() {
 		return
 	}
 	isSmall := described.Messages <= maxUnattendedMessages && !described.Approximate

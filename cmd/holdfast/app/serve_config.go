@@ -63,6 +63,7 @@ type ServeConfig struct {
 	Outbox StoreConfig
 
 	tokenFiles map[string]string // for the secret of each console token, the file from which it was read, or ""
+	temporary  *TemporaryConfig  // nil except in `holdfast console`
 }
 
 // Named is a name from the configuration. Where is the file's line or the flag that has given it, and begins the errors
@@ -224,8 +225,11 @@ func (b *ServedBroker) namesNoQueue() bool {
 }
 
 // needsReceipts reports whether serve needs a receipt queue, on which consumers report the outcome of replayed
-// messages. It needs one unless it only watches and uses [WatchStore], which has no message to replay.
-func (c *ServeConfig) needsReceipts() bool { return c.Store.URL != WatchStore || !c.OnlyWatches() }
+// messages. It needs none if it only watches, and its database can have no message to replay.
+func (c *ServeConfig) needsReceipts() bool {
+	hasOwnDatabase := c.Store.URL == WatchStore || c.temporary != nil
+	return !hasOwnDatabase || !c.OnlyWatches()
+}
 
 // Complete fills in the defaults, and returns all mistakes that show without opening a broker.
 func (c *ServeConfig) Complete() (mistakes error) {

@@ -3,48 +3,33 @@ package app
 import (
 	"context"
 	"crypto/rand"
-	"log/slog"
 	"net/http"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/console"
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// Console returns the handler of the web console. Call [StoreService.Server] or [StoreService.Mirror] first, to open
-// the brokers. monitor polls the primary broker. localUser is the name in the audit log if nobody has to sign in.
-func (svc *StoreService) Console(ctx context.Context, monitor *BrokerMonitor, localUser string, logger *slog.Logger) (http.Handler, error) {
-	db, err := svc.openStoreDatabase(ctx)
-	if err != nil {
-		return nil, err
-	}
+// Console returns the site's web console. localUser is the name in the audit log if nobody has to sign in.
+func (s *Site) Console(ctx context.Context, localUser string) (_ http.Handler, err error) {
+	svc := s.Service
 	c := svc.Config.Console
-	primary := svc.Config.PrimaryBroker()
-	c.Store = failures.New(db)
-	c.Outbox, err = svc.openOutbox(ctx)
-	if err != nil {
-		return nil, err
-	}
-	c.Brokers = svc.consoleBrokers
-	c.Logger = logger
+	c.Store = svc.store
+	c.Logger = s.logger
 	c.Access.Local = localUser
-	if c.Mirror != nil { // `holdfast console`: its database is a temporary copy, which has no outbox
-		c.Outbox = nil
+	if t := svc.Config.temporary; t != nil { // its database has no outbox
+		c.Logger = t.Logger
+	} else if c.Outbox, err = svc.openOutbox(ctx); err != nil {
+		return nil, err
 	}
 	if svc.mirror != nil { // a serve that only watches: its pages show a temporary copy of the dead letters
 		c.Mirror = svc.mirror.Mirror
 		c.Store = svc.mirror.store
 	}
-	c.Look = func() console.Look { return monitor.consoleLook(primary) }
-	if svc.polledSources != nil { // `holdfast console`: the mirror knows the work queues
-		c.Brokers = slices.Clone(c.Brokers)
-		// That command has just one broker.
-		c.Brokers[0].Look = func() console.Look {
-			look := monitor.consoleLook(primary)
-			look.Sources = svc.polledSources()
-			return look
-		}
+	for _, shown := range svc.consoleBrokers {
+		match := slices.IndexFunc(s.brokers, func(b *siteBroker) bool { return b.Name == shown.Name })
+		shown.Look = s.brokers[match].consoleLook
+		c.Brokers = append(c.Brokers, shown)
 	}
 	return console.Handler(c)
 }
@@ -55,18 +40,12 @@ func (m *BrokerMonitor) consoleLook(b *ServedBroker) console.Look {
 	return console.Look{Broker: b.Name, VHost: VHostOf(b.Config.URL), Facts: last.facts, Report: last.report, Err: last.err}
 }
 
-// Console returns the site's console. localUser is the name in the audit log if nobody has to sign in.
-func (s *Site) Console(ctx context.Context, localUser string) (http.Handler, error) {
-	for i, shown := range s.Service.consoleBrokers {
-		match := slices.IndexFunc(s.brokers, func(b *siteBroker) bool { return b.Name == shown.Name })
-		s.Service.consoleBrokers[i].Look = s.brokers[match].consoleLook
-	}
-	return s.Service.Console(ctx, s.brokers[0].monitor, localUser, s.logger)
-}
-
 // consoleLook returns what the console shows about the broker: the monitor's last poll, and the results of the last
 // scan and of the watch.
 func (b *siteBroker) consoleLook() console.Look {
+	if b.finder.lookup != nil {
+		return b.temporaryLook()
+	}
 	look := b.monitor.consoleLook(b.ServedBroker)
 	found := b.finder.current()
 	look.Sources = found.matchedWorkQueues()

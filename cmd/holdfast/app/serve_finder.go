@@ -25,6 +25,8 @@ type queueFinder struct {
 	driver Broker
 	named  []string // the failure queues that serve takes because the configuration names them
 
+	lookup *queueLookup // replaces scan in `holdfast console`; otherwise nil
+
 	// Several brokers of the configuration may see the same queues. neighbours are their finders, in the file's order,
 	// and include this one. See [ServeConfig.linkFinders].
 	neighbours []*queueFinder
@@ -51,6 +53,8 @@ type foundQueues struct {
 	gone           map[string]bool      // true for those that no longer exist
 
 	unrouted []unroutedRead // retries that could not return to their queue
+
+	lookupResult // zero after a scan
 
 	err                error // why queues or counts may be missing
 	listErr            error // why queues may be missing
@@ -357,13 +361,19 @@ func isSameVirtualHost(url, otherURL string) bool {
 
 // recount counts the queues of the last scan again, without listing them anew.
 func (f *queueFinder) recount(ctx context.Context, timeout time.Duration) {
+	before := f.latest.Load()
 	found := *f.current()
+	found.forgetListedCounts()
+	f.count(ctx, &found, timeout)
+	f.latest.CompareAndSwap(before, &found) // a lookup may have brought a newer list meanwhile
+}
+
+// forgetListedCounts makes [queueFinder.count] ask about each queue, instead of taking its number from the list.
+func (found *foundQueues) forgetListedCounts() {
 	found.left = slices.Clone(found.left)
 	for i := range found.left {
-		found.left[i].Counted = false // the number from the list is outdated
+		found.left[i].Counted = false
 	}
-	f.count(ctx, &found, timeout)
-	f.latest.Store(&found)
 }
 
 // count counts the messages in the failure queues that serve leaves on the broker, and fills in the results in found.
@@ -383,6 +393,8 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 		q := found.left[i]
 		missing := errors.Is(count.Err, broker.ErrMissing)
 		switch {
+		case slices.Contains(found.stored, q.Name): // a serve empties it, so its count means nothing
+			found.err = errFilledByAnotherServe
 		case count.Messages == contents.Uncounted, missing && found.listFailedEntirely:
 			// RabbitMQ also calls a queue missing while its node is down. Without a list, nothing confirms that it is
 			// gone.

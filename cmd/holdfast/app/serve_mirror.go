@@ -8,7 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // storeProbeTimeout is how long a database that hangs can delay the start of a serve that only watches.
@@ -43,22 +45,39 @@ func (s *Site) openMirror(ctx context.Context, newFolder func() (string, error))
 	if errors.Is(err, errFilledByAnotherServe) {
 		return
 	}
-	m := &siteMirror{}
+	var folder string
 	if err == nil {
-		m.folder, err = newFolder()
+		folder, err = newFolder()
 	}
 	if err == nil {
-		m.db, err = s.Service.OpenStore(ctx, StoreConfig{URL: SQLiteURL(filepath.Join(m.folder, "copy.db")), Bulk: true})
+		err = s.openMirrorIn(ctx, folder, s.mirrorConfigs(policy)...)
 	}
+	if err != nil {
+		s.logger.Warn("holdfast: the console can only count dead letters; to see them, run holdfast console", "error", err)
+	}
+}
+
+// openMirrorIn creates the mirror, with its database in folder.
+func (s *Site) openMirrorIn(ctx context.Context, folder string, brokers ...failures.MirrorConfig) (err error) {
+	m := &siteMirror{folder: folder}
+	m.db, err = s.Service.OpenStore(ctx, StoreConfig{URL: SQLiteURL(filepath.Join(folder, "copy.db")), Bulk: true})
 	if err == nil {
-		m.Mirror, m.store, err = s.Server.NewMirror(ctx, m.db, s.mirrorConfigs(policy)...)
+		m.Mirror, m.store, err = s.Server.NewMirror(ctx, m.db, brokers...)
 	}
 	if err != nil {
 		m.close()
-		s.logger.Warn("holdfast: the console can only count dead letters; to see them, run holdfast console", "error", err)
-		return
+		return err
 	}
 	s.Service.mirror = m
+	return nil
+}
+
+// Copy returns the temporary copy of the dead letters, or nil if the site has none.
+func (s *Site) Copy() *failures.Mirror {
+	if s.Service.mirror == nil {
+		return nil
+	}
+	return s.Service.mirror.Mirror
 }
 
 var errFilledByAnotherServe = errors.New("another serve fills the store")
@@ -76,12 +95,12 @@ func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, e
 	case len(status.Places) > 0: // the queues from which the store has taken messages
 		return nil, errFilledByAnotherServe
 	}
-	return PolicyForCopy(cmp.Or(svc.Config.Policy, &status.Policy)), nil
+	return policyWithoutRetention(cmp.Or(svc.Config.Policy, &status.Policy)), nil
 }
 
-// PolicyForCopy returns p without its retention limits for failed messages, for a temporary copy. A copy must not
-// forget messages that its broker still has.
-func PolicyForCopy(p *failures.Policy) *failures.Policy {
+// policyWithoutRetention returns p without its retention limits for failed messages, for a temporary copy. A copy must
+// not forget messages that its broker still has.
+func policyWithoutRetention(p *failures.Policy) *failures.Policy {
 	if p == nil {
 		return nil
 	}
@@ -120,9 +139,24 @@ func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSo
 	return sources, nil
 }
 
+// mirrorSource describes q for a mirror. If only its name suggests failures, each message must have a record of one.
+func mirrorSource(q queues.FailureQueue) failures.MirrorSource {
+	source := failures.MirrorSource{Queue: q.Name, Messages: q.Messages, Parked: q.Evidence == queues.EvidenceOurs}
+	if q.Doubtful() {
+		source.Check = func(m *broker.Stored) error { return queues.CheckTaking(q, HasFailureRecord(m)) }
+	}
+	return source
+}
+
 // whyMirrorIsIncomplete tells people why the mirror may lack messages.
 func (b *siteBroker) whyMirrorIsIncomplete() (problems []string) {
 	found := b.finder.current()
+	if b.finder.lookup != nil { // its mirror reads and counts each queue by itself, and reports what fails there
+		for _, gap := range found.gaps {
+			problems = append(problems, gap.String())
+		}
+		return problems
+	}
 	if found.err != nil {
 		problems = append(problems, "queues of "+b.Name+" may be missing: "+found.err.Error())
 	}

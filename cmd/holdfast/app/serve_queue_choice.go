@@ -320,6 +320,7 @@ func isNamedForDeadLetters(queue string) bool {
 // watchCoverage says which queues the last poll of a [queueWatch] has covered.
 type watchCoverage struct {
 	examined []string // the watched queues that are known to exist, which the doctor should examine
+	deleted  []string // those that are known to be gone
 	gaps     []string // sentences for people about what is not watched
 }
 
@@ -329,6 +330,7 @@ func (w *queueWatch) lastCoverage() *watchCoverage { return cmp.Or(w.latest.Load
 // there are more such gaps than before. ranked has all queues that were chosen, also those beyond maxWatchedQueues.
 func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 	coverage := &watchCoverage{examined: slices.DeleteFunc(slices.Clone(ranked), func(name string) bool { return !w.answers[name].exists })}
+	coverage.deleted = slices.DeleteFunc(slices.Clone(ranked), func(name string) bool { return w.answers[name].exists || w.answers[name].at.IsZero() })
 	if n := len(ranked) - maxWatchedQueues; n > 0 {
 		coverage.gaps = append(coverage.gaps, fmt.Sprintf("Serve watches at most %d queues of %s. It leaves out %d, such as %.100q: list some under ignore", maxWatchedQueues, w.Name, n, ranked[maxWatchedQueues]))
 	}

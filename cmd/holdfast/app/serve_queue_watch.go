@@ -47,6 +47,8 @@ type queueWatch struct {
 	lastScan       func() *foundQueues   // the failure queues that stay on the broker, with their counts
 
 	onlyWatches bool   // no message is moved into a store
+	temporary   bool   // it is that of `holdfast console`
+	billed      bool   // each request to the broker is paid for
 	host        string // how alarms name the broker
 
 	// seen has the queues of earlier polls, to recognise new ones. It is nil until a list was complete.
@@ -109,7 +111,7 @@ func (s *Site) watchQueues() {
 		w.drainedSources = b.deadLetterSources
 		w.failureSources = func() failureSources { return b.finder.current().failureSources }
 		w.lastScan = b.finder.current
-		if b.guard.newCatalog().CostlyList {
+		if w.billed = b.guard.newCatalog().CostlyList; w.billed {
 			w.holdInterval = minCostlyScanInterval
 		}
 		b.watch = w
@@ -121,7 +123,8 @@ func (s *Site) watchQueues() {
 		}
 		survey := surveyQueues(ctx, s.Service.store, watches, failed)
 		for _, w := range watches {
-			survey.Unreachable[w.Name] = w.isUnreachable(survey.Queues)
+			// `holdfast console` needs no list of the queues, so a list that fails proves no outage there.
+			survey.Unreachable[w.Name] = !w.temporary && w.isUnreachable(survey.Queues)
 			w.unreachable.Store(survey.Unreachable[w.Name])
 		}
 		return survey

@@ -129,7 +129,11 @@ func (s *Site) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	errs := make([]error, len(s.brokers))
 	for i, b := range s.brokers {
-		running.Go(func() { s.scanLoop(ctx, b) })
+		if b.finder.lookup != nil {
+			running.Go(func() { s.recountLoop(ctx, b) })
+		} else {
+			running.Go(func() { s.scanLoop(ctx, b) })
+		}
 		running.Go(func() {
 			errs[i] = b.monitor.Run(ctx)
 			stop() // a monitor that fails ends the whole site

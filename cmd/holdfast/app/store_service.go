@@ -26,7 +26,7 @@ import (
 
 // StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes, and owns their
 // connections. Serve calls [StoreService.Site], `serve --check` calls [StoreService.Check], and `holdfast console`
-// calls [StoreService.Mirror]. Close it, even after an error.
+// calls [StoreService.TemporarySite]. Close it, even after an error.
 type StoreService struct {
 	Config    *ServeConfig
 	Open      func(context.Context, Config) (Broker, error)
@@ -39,12 +39,11 @@ type StoreService struct {
 	// process, and ForgetHeaders undoes that.
 	ForgetHeaders func()
 
-	store          *failures.Store // set by Server or Mirror
+	store          *failures.Store // set by Server
 	mirror         *siteMirror     // set by Site if serve only watches; may be nil
 	predecessor    *StoreService   // after a reload, has the connections of the previous service; otherwise nil
 	brokers        map[Config]Broker
 	consoleBrokers []console.Broker // the opened brokers, as the console needs them
-	polledSources  func() []string  // set by Mirror: the queues whose held messages the console's pages count
 	databases      map[StoreConfig]Store
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/daemon"
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
@@ -65,8 +64,8 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// run shows the failed messages of the named queues. The web console works on a database, so run makes a temporary
-// SQLite file, into which a "mirror" copies the messages.
+// run shows the failed messages of the named queues. It is a serve that only watches, with its databases in a temporary
+// folder.
 func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []string) (err error) {
 	if err := checkBrokerIsGiven(r); err != nil && !f.config.IsSet(r) { // a file may name the broker instead
 		return err
@@ -76,20 +75,17 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return fmt.Errorf("cannot make a temporary copy: %w: set TMPDIR to a folder that you may write to", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	service, err := f.load(r, app.SQLiteURL(filepath.Join(folder, "copy.db")))
+	service, err := f.load(r, folder)
 	if err != nil {
 		return err
 	}
 	defer service.Close()
-	// Without operands, take the queues that the file lists for the primary broker. If the file has patterns,
-	// names stays empty, so that the mirror searches for the queues.
-	if primary := service.Config.PrimaryBroker(); len(names) == 0 && !primary.HasPatterns() {
-		for _, q := range slices.Concat(primary.Queues, primary.DeadLetters) {
-			names = append(names, q.Name)
-		}
-	}
 	logger := slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	mirror, err := service.Mirror(ctx, names, f.allowSideEffects, logger)
+	service.Config.MakeTemporary(app.TemporaryConfig{Folder: folder, Names: names, AcceptCharge: f.allowSideEffects, Logger: logger})
+	site, err := service.TemporarySite(ctx, func(b *app.ServedBroker) app.BrokerMonitorConfig {
+		sources := app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{}}
+		return app.BrokerMonitorConfig{Every: defaultServeEvery, Timeout: defaultServeEvery, Examine: newGatherFunc(sources, b.Surveyed)}
+	})
 	if err != nil {
 		return err
 	}
@@ -97,7 +93,7 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		text := service.Config.Console.ServeConfig()
 		return printTextOrJSON(r, "config", strings.TrimSpace(text))
 	}
-	return f.serve(ctx, r, service, mirror, logger)
+	return f.serve(ctx, r, site, logger)
 }
 
 func printTextOrJSON(r *cmdutil.Runtime, name, value string) error {
@@ -108,23 +104,18 @@ func printTextOrJSON(r *cmdutil.Runtime, name, value string) error {
 	return err
 }
 
-// load reads serve's configuration, and replaces its database with the temporary one at storeURL. It refuses an address
-// that other machines can reach, unless the console has a login.
-func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreService, error) {
-	service, err := f.config.Load(r, cmdutil.StoreFlags{URL: storeURL}, f.management.URL)
+// load reads serve's configuration. It refuses an address that other machines can reach, unless the console has a login.
+func (f *consoleFlags) load(r *cmdutil.Runtime, folder string) (*app.StoreService, error) {
+	// Without a database in its place, that of the file or of a variable would be checked, although it is not used.
+	service, err := f.config.Load(r, cmdutil.StoreFlags{URL: app.SQLiteURL(filepath.Join(folder, "unused.db"))}, f.management.URL)
 	if err != nil {
 		return nil, err
 	}
-	config := service.Config
-	config.Mode = app.Watching // whatever the file says: the database is deleted at the end
-	config.Store = app.StoreConfig{URL: storeURL}
-	config.PrimaryBroker().Config.Name = "holdfast console" // the name of the connection
-	config.Policy = app.PolicyForCopy(config.Policy)        // no message may expire from the copy while the broker has it
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {
 		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)
 	}
-	hasLogin := config.Console.Access.Guarded()
+	hasLogin := service.Config.Console.Access.Guarded()
 	if !address.Loopback(host) && !hasLogin {
 		return nil, cmdutil.Usagef("other machines could reach the console, and it has no login. Configure console.tokens, console.oidc or "+
 			"console.proxy in a --config file (see docs/run/access.md), or pass --listen %s", defaultConsoleAddress)
@@ -132,18 +123,9 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	return service, nil
 }
 
-// serve runs the web console until ctx ends. Meanwhile the mirror keeps the copy up to date, and a monitor runs the
-// checks of holdfast doctor.
-func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
-	primary := service.Config.PrimaryBroker()
-	moreQueues := primary.Surveyed
-	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
-		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
-		Examine: newGatherFunc(app.GatherConfig{
-			Broker: primary.Config, Management: primary.Management, VHost: app.VHostOf(primary.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{},
-		}, moreQueues),
-	})
-	pages, err := service.Console(ctx, monitor, r.LocalUserName(), logger)
+// serve runs the site and its web console until ctx ends.
+func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, site *app.Site, logger *slog.Logger) error {
+	pages, err := site.Console(ctx, r.LocalUserName())
 	if err != nil {
 		return err
 	}
@@ -156,10 +138,9 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, service *a
 	}
 	defer web.Stop()
 	r.Notef("found %s for failed messages; all messages stay where they are. Open this address, and press Ctrl-C when you are done:",
-		textfmt.Amount(int64(len(mirror.Status().Queues)), "queue"))
+		textfmt.Amount(int64(len(site.Copy().Status().Queues)), "queue"))
 	if err := printTextOrJSON(r, "url", web.URL); err != nil {
 		return err
 	}
-	watch := func(ctx context.Context) error { return service.WatchForMirror(ctx, monitor) }
-	return daemon.RunUntilOneEnds(ctx, []func(context.Context) error{mirror.Run, monitor.Run, watch})
+	return site.Run(ctx)
 }

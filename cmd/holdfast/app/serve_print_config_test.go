@@ -14,7 +14,7 @@ func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {
 	want := dlqformat.Custom{Error: []string{"why", "a: #b"}, Origin: []string{"came-from"}, Counter: []string{"tries"}, Remove: []string{"stale"}}
 	defer dlqformat.Use(want)()
 	defer dlqformat.Use(want)() // a flag and a file may name the same header
-	text := new(ServedBroker).serveConfig(&mirrorListing{drainable: []string{"orders.dlq"}}, true)
+	text := new(ServedBroker).serveConfig(&lookupResult{drainable: []string{"orders.dlq"}}, true)
 	name := filepath.Join(t.TempDir(), "serve.yaml")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -27,7 +27,7 @@ func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {
 func TestPrintedConfigWatchesHoldfastsOwnConsumers(t *testing.T) {
 	served := &ServedBroker{Config: Config{Namespace: "holdfast"}}
 	for _, whole := range []bool{false, true} {
-		text := served.serveConfig(&mirrorListing{workQueues: []string{"orders"}, drainable: []string{"mail.dlq"}}, whole)
+		text := served.serveConfig(&lookupResult{workQueues: []string{"orders"}, drainable: []string{"mail.dlq"}}, whole)
 		b := readServeConfig(t, text).PrimaryBroker()
 		if b.namesAsWorkQueue("orders") == whole || b.watchesByPattern("shop/new.queue") != whole || !containsQueue(b.DeadLetters, "mail.dlq") {
 			t.Errorf("for the whole broker: %v\n%s", whole, text)

@@ -36,6 +36,8 @@ type editPage struct {
 	// Body is only set if it is Editable. NeedsReveal means that it has hidden values, which the user must reveal first.
 	Body                  string
 	Editable, NeedsReveal bool
+
+	selection
 }
 
 // editableMessage loads the message that the path names, if it can still be replayed.
@@ -75,7 +77,7 @@ func showEditor(rc *requestContext) (editPage, error) {
 	if err != nil {
 		return editPage{}, err
 	}
-	return newEditPage(&m), nil
+	return newEditPage(rc, &m)
 }
 
 // revealEditor is [showEditor] with the hidden values.
@@ -87,12 +89,12 @@ func revealEditor(rc *requestContext) (editPage, error) {
 	if err != nil {
 		return editPage{}, err
 	}
-	page := newEditPage(&m)
+	page, err := newEditPage(rc, &m)
 	page.Why = rc.params.text("why")
-	return page, nil
+	return page, err
 }
 
-func newEditPage(m *loadedMessage) editPage {
+func newEditPage(rc *requestContext, m *loadedMessage) (editPage, error) {
 	page := editPage{Summary: m.Summary, Original: m.Original, Key: triage.Origin(m.Stored).Key, NeedsReveal: m.bodyRedacted()}
 	page.Republisher = triage.Republisher(m.Stored)
 	page.QueueIsUnproven = triage.NewEntry(m.Stored, triage.Detail{}).QueueHearsay
@@ -107,7 +109,11 @@ func newEditPage(m *loadedMessage) editPage {
 			page.Body, page.Editable = bodyToTextarea(body.Text)
 		}
 	}
-	return page
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
+	if err == nil {
+		page.selection, err = rc.selectionOf(andNumber("", "number", m.Number), failures.HeldCount{}, &status)
+	}
+	return page, err
 }
 
 // bodyToTextarea returns a body for a text area, indented if it is JSON. ok is false if it is too large, or would not

@@ -68,17 +68,34 @@ func titleInPlan(rc *requestContext, p *failures.Plan, group string) (title stri
 // OtherErrors counts the plan's groups other than the one in Error.
 func (row planRow) OtherErrors() int { return max(len(row.Groups)-1, 0) }
 
-// QueueNames names the queues in which its messages have failed.
+// Action tells a replay with changes from a plain one.
+func (row planRow) Action() string {
+	if row.Kind == failures.Replay && (row.Edit != nil || len(row.Changes) > 0) {
+		return "Edit and replay"
+	}
+	return capitalize(string(row.Kind))
+}
+
+// QueueNames names the queues in which its messages have failed. For a discard, it names each.
 func (row planRow) QueueNames() string {
 	const maxNames = 2
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(row.Sources)), func(name string) bool { return name == "" })
+	if len(row.Queues) > 0 { // Sources also has the queues of messages that it leaves out
+		names = nil
+		for _, q := range row.Queues {
+			names = append(names, q.Name())
+		}
+	}
 	if len(names) == 0 { // its dead letters do not say where they came from
 		for _, target := range row.Targets {
 			names = append(names, target.Queue)
 		}
 	}
-	if len(names) > maxNames {
+	if len(names) > maxNames && row.Kind != failures.Discard {
 		return names[0] + " and " + textfmt.Count(len(names)-1, "more queue")
 	}
 	return strings.Join(names, ", ")
 }
+
+// QueueNames is [planRow.QueueNames] for a plan's page or card.
+func (page planPage) QueueNames() string { return planRow{Plan: page.Plan}.QueueNames() }

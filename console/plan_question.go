@@ -43,6 +43,7 @@ type draftPage struct {
 	QueuesWithHeld []queueStatus      // its queues that have held messages, if it leaves those alone
 	Origin         questionOrigin
 	Superseded     supersededNotice
+	selection
 
 	// Unread is only set on a temporary copy. It has the failure queues with messages that the copy lacks.
 	Unread []unreadQueue
@@ -108,6 +109,9 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	page.Selects = page.Filter.Describe(status.At)
 	if err == nil {
 		err = rc.addHeld(&page.groupList, s.advisor.WithFilter(page.Filter), page.Held)
+	}
+	if err == nil && page.Total > 0 {
+		page.selection, err = rc.selectionOf(page.Filter, page.Held, &status)
 	}
 	if err == nil {
 		page.addSuperseded(rc)
@@ -188,20 +192,35 @@ func (page *draftPage) addCautions(polled []queueStatus) {
 // StartsAtOnce reports whether the form has a button that starts the replay without a preview. [makePlan] may still
 // find a reason for a preview.
 func (page draftPage) StartsAtOnce() bool {
-	isPlanned := slices.ContainsFunc(page.Failures, advisedGroup.isPlanned)
 	isPlain := page.Kind == failures.Replay && !page.Edit && !page.IncludesSent
-	isCountExact := !page.Messages.More && !isPlanned // another plan would keep some of the messages
+	isCountExact := !page.Messages.More && len(page.Taken) == 0 // the other plan may free its messages meanwhile
 	return isPlain && isCountExact && !page.Policy.Approval && page.Superseded.Count == 0
 }
 
-// Target returns the queue to which all the messages go, or "" if they go to several or that is not known.
-func (page draftPage) Target() string {
-	// Dead letters that name no queue go to the queue whose page has asked.
-	if page.Origin.Queue != "" && page.Filter.Has("broker") && len(page.sourceNames()) == 0 {
-		return page.Origin.Queue
+// Count is how many of the messages no other plan has.
+func (page draftPage) Count() failures.Count {
+	free := page.Messages
+	for _, taken := range page.Taken {
+		free.N = max(free.N-taken.Count, 0)
 	}
-	if names := page.sourceNames(); len(names) == 1 && page.Total == len(page.Failures) {
-		return names[0]
+	return free
+}
+
+// IsAllTaken is true if a new plan would get no message, because other plans have them.
+func (page draftPage) IsAllTaken() bool {
+	return len(page.Taken) > 0 && page.Count() == failures.Count{}
+}
+
+// Target returns the queue of all the messages. If it returns "", the question lists the Queues.
+func (page draftPage) Target() string {
+	// Dead letters that name no queue belong to the queue whose page has asked.
+	namesOther := func(q failures.QueueCount) bool { return q.Queue != "" && q.Queue != page.Origin.Queue }
+	switch {
+	case page.Messages.More:
+	case page.Origin.Queue != "" && page.Filter.Has("broker") && !slices.ContainsFunc(page.Queues, namesOther):
+		return page.Origin.Queue
+	case len(page.Queues) == 1:
+		return page.Queues[0].Queue
 	}
 	return ""
 }
@@ -463,7 +482,7 @@ func createOrJoinPlan(rc *requestContext) (result actionResult, joined bool, err
 	if err != nil {
 		return result, false, err
 	}
-	if !rc.isAPI && isPlainReplay(&r) {
+	if !rc.isAPI && isPlainReplay(&r) && !rc.params.form.Has("replaces") { // the question has promised a new plan
 		unlock := rc.replayLocks.lock(r.Filter)
 		defer unlock() // only after the new plan is made
 		earlier, err := earlierReplays(rc.ctx, rc.scopedStore, r)
@@ -490,14 +509,15 @@ func isPlainReplay(r *failures.Request) bool {
 }
 
 // earlierReplays returns the ids of the plans that make r needless. It returns none if r has anything to send or to
-// report that they lack, so that the user then gets a plan of their own.
+// report that they lack, or if they do more than r asks for. The user then gets a plan of their own.
 func earlierReplays(ctx context.Context, store *failures.Store, r failures.Request) ([]int64, error) {
 	candidates, err := currentReplays(ctx, store)
 	if err != nil || len(candidates) == 0 {
 		return nil, err
 	}
-	r.Limit = 1 // it is enough to find one message that no other plan has
-	dryRun, err := store.Plans.DryRun(ctx, r)
+	probe := r
+	probe.Limit = 1 // it is enough to find one message that no other plan has
+	dryRun, err := store.Plans.DryRun(ctx, probe)
 	if err != nil && !errors.Is(err, failures.ErrNotFound) { // the group is gone if a replay has taken its last message
 		return nil, err
 	}
@@ -512,7 +532,7 @@ func earlierReplays(ctx context.Context, store *failures.Store, r failures.Reque
 	if len(ids) == 0 {
 		ids = candidates.newestCovering(r.Filter)
 	}
-	if !candidates.canStandIn(ids, dryRun.Refused) {
+	if !candidates.canStandIn(ids, &r, &dryRun) {
 		return nil, nil
 	}
 	return ids, nil
@@ -562,19 +582,39 @@ func uptoOf(f failures.Filter) (newest int64) {
 	return newest
 }
 
-// canStandIn reports whether the plans with these ids can stand in for a new one. Each must be in all. refused counts
-// the messages that the new plan would refuse, by reason. The user must still learn of those, so one of the plans must
-// have refused at least as many for each reason.
-func (all replaysByID) canStandIn(ids []int64, refused map[string]int64) bool {
-	unexplained := maps.Clone(refused)
+// canStandIn reports whether the plans with these ids can stand in for a new one of r. Each must be in all. The user
+// must still learn of the messages that the new plan would refuse, so one of the plans must have refused at least as
+// many for each reason.
+func (all replaysByID) canStandIn(ids []int64, r *failures.Request, dryRun *failures.DryRun) bool {
+	unexplained := maps.Clone(dryRun.Refused)
+	var total int64
 	for _, id := range ids {
 		p := all[id]
-		if p == nil {
+		if p == nil || !runsAsAsked(p, r) {
 			return false
 		}
+		sameSearch := p.Filter.Without("upto") == r.Filter.Without("upto")
+		if hasOtherMessages := !sameSearch && dryRun.Taken[id] < p.ToGo(); hasOtherMessages {
+			return false
+		}
+		total += p.Total
 		maps.DeleteFunc(unexplained, func(why string, n int64) bool { return p.Refused[why] >= n })
 	}
-	return len(unexplained) == 0
+	return len(unexplained) == 0 && (r.Limit == 0 || total <= int64(r.Limit))
+}
+
+// runsAsAsked reports whether a plan has the options of r, and has not stopped. Once it has started, it may also have a
+// rate that r does not ask for, since nobody should cancel it just for that.
+func runsAsAsked(p *failures.Plan, r *failures.Request) bool {
+	hasStopped := p.Stage == failures.Stopped || (p.Stage == failures.Paused && !p.Waits())
+	lacksRisk := slices.ContainsFunc(r.AcceptRisks, func(code string) bool { return !slices.Contains(p.AcceptRisks, code) })
+	if hasStopped || lacksRisk {
+		return false
+	}
+	if p.Stage == failures.Ready {
+		return p.Rate == r.Rate && p.NoTrial == r.NoTrial
+	}
+	return r.Rate == 0 || p.Rate == r.Rate
 }
 
 // replayLocks lets only one browser request at a time make a plain replay with the same filter, apart from its upto:.

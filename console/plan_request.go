@@ -22,7 +22,11 @@ func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
 	if err != nil {
 		return actionResult{}, err
 	}
-	p, err := rc.scopedStore.Plans.New(rc.ctx, r, rc.whoAndWhy())
+	create := rc.scopedStore.Plans.Revise // a person may have come back from a preview
+	if rc.isAPI {
+		create = rc.scopedStore.Plans.New
+	}
+	p, err := create(rc.ctx, r, rc.whoAndWhy())
 	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
 }
 

@@ -22,6 +22,23 @@ func (s *replaySite) askTwice() (first, second url.Values) {
 	return s.ask(page, "replay"), s.ask(page, "replay")
 }
 
+// previewWith returns an answer that asks for the preview, with other values.
+func previewWith(form, other url.Values) url.Values {
+	form.Del("start")
+	maps.Copy(form, other)
+	return form
+}
+
+// answerAsAnother makes a plan whose author is not the site's usual user.
+func (s *replaySite) answerAsAnother(form url.Values) {
+	s.Helper()
+	h, err := Handler(Config{Store: s.store, Access: Access{Tokens: []Token{{Name: "ben", Secret: secretOf("ben"), Permission: Permission{Role: Admin}}}}})
+	s.must(err)
+	if out := postAs(s.T, h, "ben", "plans", form); out.Header().Get("Location") == "" {
+		s.Fatalf("status %d: %s", out.Code, out.Body)
+	}
+}
+
 func (s *replaySite) expectPlans(want int) {
 	s.Helper()
 	plans, err := s.store.Plans.List(s.Context(), failures.Paging{})
@@ -108,10 +125,8 @@ func TestASecondReplayThatDiffersGetsItsOwnPlan(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newReplaySite(t)
 			first, second := s.askTwice()
-			first.Del("start")
-			maps.Copy(first, c.first)
 			maps.Copy(second, c.second)
-			s.answer(first)
+			s.answerAsAnother(previewWith(first, c.first))
 			s.open(s.answer(second), nil, c.want, ">plan 1</a>")
 			s.expectPlans(2)
 		})
@@ -132,7 +147,7 @@ func TestASecondReplayOfTheMessagesOfTwoPlansLeadsToTheList(t *testing.T) {
 	s := newReplaySite(t)
 	_, second := s.askTwice()
 	for _, limit := range []string{"1", "4"} {
-		s.answer(url.Values{"kind": {"replay"}, "q": {"queue:orders"}, "limit": {limit}, "why": {"fixed"}})
+		s.open("api/v1/plans", url.Values{"kind": {"replay"}, "q": {"queue:orders"}, "limit": {limit}, "why": {"fixed"}})
 	}
 	s.open(s.answer(second), nil, noSecondReplay, "Replay of 1 message<", "Replay of 4 messages")
 	s.expectPlans(2)

@@ -16,7 +16,7 @@ func TestAStoppedTrialKeepsTheErrorOfACopyThatIsThenHeld(t *testing.T) {
 	for name, c := range map[string]struct {
 		reason       broker.Reason
 		stored, held int64
-	}{"stored": {broker.ReasonExhausted, 2, 0}} {
+	}{"stored": {broker.ReasonExhausted, 2, 0}, "held": {"", 0, 2}} {
 		t.Run(name, func(t *testing.T) {
 			s := newReplaySite(t)
 			s.fail(2, c.reason, "no rate")

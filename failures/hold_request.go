@@ -358,6 +358,8 @@ type HeldCount struct {
 
 	// Examples has, by group id, an entry for each queue in which the group has held messages.
 	Examples map[string][]HeldExample
+
+	answers []holdAnswer // for [Plans.Select]
 }
 
 // HeldExample describes the held messages of one group in one queue. Hidden values are masked.
@@ -376,7 +378,9 @@ type HeldExample struct {
 // CountHeld has a server read the hold queues, as for a replay of f with [Request].IncludeHeld. It makes no plan.
 func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err error) {
 	answers, err := findHeld(ctx, ps.db, holdRequest{Request: Request{Kind: Replay, Filter: f, IncludeHeld: true}, WantsExamples: true})
-	return countHeld(ps.db, answers), err
+	count = countHeld(ps.db, answers)
+	count.answers = answers
+	return count, err
 }
 
 // countHeld adds up answers that have examples.

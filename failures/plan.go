@@ -11,6 +11,7 @@ import (
 // A plan's life, in the order in which to read:
 //
 //	plan.go             what a person asks for, in a [Request]
+//	plan_selection.go   says beforehand which queues and which other plans it concerns
 //	plan_builder.go     selects the messages, stores an item for each, and makes the preview
 //	plan_control.go     people start, approve, pause and cancel it
 //	plan_executor.go    a server takes a lease on it, and reserves and settles batches
@@ -108,6 +109,10 @@ type Preview struct {
 	// Sources are the queues in which the matching messages have failed, including the messages that the plan leaves
 	// out.
 	Sources map[string]bool `json:"sources,omitempty"`
+
+	// Queues counts the messages of a discard by the queue in which they have failed, the largest first. A plan from
+	// release 0.0.9 or earlier lacks it.
+	Queues []QueueCount `json:"queues,omitempty"`
 
 	// Twins is how many of Total may reach their consumer twice. They seem to be duplicates of another message, or an
 	// earlier plan may have delivered them already.

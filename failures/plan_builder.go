@@ -36,6 +36,10 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 
 // newForNumbers is [Plans.New] for the messages with these numbers. If numbers is nil, the filter selects them.
 func (ps Plans) newForNumbers(ctx context.Context, r Request, numbers []int64, by Act) (Plan, error) {
+	return ps.create(ctx, r, by, func(pb *planBuilder) { pb.numbers = numbers })
+}
+
+func (ps Plans) create(ctx context.Context, r Request, by Act, configure func(*planBuilder)) (Plan, error) {
 	if strings.TrimSpace(by.Why) == "" {
 		return Plan{}, errorf(ErrInvalid, "a plan needs a reason, for the audit log")
 	}
@@ -43,7 +47,7 @@ func (ps Plans) newForNumbers(ctx context.Context, r Request, numbers []int64, b
 	if err != nil {
 		return Plan{}, err
 	}
-	pb.numbers = numbers
+	configure(pb)
 	if err := pb.build(ctx, by); err != nil {
 		return Plan{}, err
 	}
@@ -107,6 +111,8 @@ type planBuilder struct {
 	*actionBuilder
 	db             database
 	numbers        []int64                // the messages to take; nil to go by the filter
+	replacesDrafts bool                   // see [Plans.Revise]
+	discarded      queueCounts            // becomes [Preview].Queues
 	brokerNames    map[int64]string       // by the id of a [Place]
 	targetIndexes  map[[2]string]int      // into Targets, by broker and queue
 	hash           hash.Hash              // becomes [Preview].Hash
@@ -127,7 +133,7 @@ func newPlanBuilder(p *planRecord) (*planBuilder, error) {
 	actions, err := newActionBuilder(p)
 	pb := &planBuilder{
 		actionBuilder: actions, hash: sha256.New(), seed: maphash.MakeSeed(), limit: cmp.Or(p.Limit, MaxPlan),
-		seenIdentities: map[uint64]bool{}, targetIndexes: map[[2]string]int{}, brokerNames: map[int64]string{},
+		seenIdentities: map[uint64]bool{}, targetIndexes: map[[2]string]int{}, brokerNames: map[int64]string{}, discarded: queueCounts{},
 	}
 	for i, target := range p.Targets {
 		pb.targetIndexes[[2]string{target.Broker, target.Queue}] = i
@@ -299,6 +305,9 @@ func (pb *planBuilder) begin(t *tx, firstSeq, reservedID int64, by Act) error {
 	}
 	releaseAbandonedPlans(t, by)
 	pb.ID = cmp.Or(reservedID, t.NextID("plans"))
+	if pb.replacesDrafts {
+		pb.cancelDrafts(t)
+	}
 	pb.hash.Write([]byte(t.EncodeRecord(pb.Request)))
 	if pb.edits() {
 		// The edit may have values that a reader of the hash must not see. Without a salt, they could try out values
@@ -348,6 +357,7 @@ func (pb *planBuilder) followRedirect(t *tx) {
 // finish adds the held messages, completes the preview, and makes the plan [Ready]. It cancels a plan without messages.
 func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.addHeld(t)
+	pb.Queues = pb.discarded.largestFirst()
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
 	pb.noteMixedOrigins()
 	if t.mirrored() {
@@ -514,7 +524,9 @@ func (pb *planBuilder) newItem(t *tx, m *parsedMessage, group string, mayRepeat 
 	pb.Places[m.queueID] = true // its copy should arrive there again if it fails
 	pb.hash.Write(binary.AppendVarint(nil, m.seq))
 	countText(&pb.Groups, group)
-	if pb.Kind != Discard {
+	if pb.Kind == Discard {
+		pb.discarded.add(Source{pb.brokerNames[m.queueID], sanitize(m.entry.OriginQueue, maxLine)}, sanitize(m.Queue, maxLine), 1)
+	} else {
 		it.target = pb.countTarget(pb.brokerNames[m.queueID], a, m)
 	}
 	if mayRepeat {

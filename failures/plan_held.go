@@ -203,7 +203,7 @@ func (p heldView) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		if to == "" || outcomePriority[to] < outcomePriority[it.state] {
 			continue
 		}
-		if to != Done {
+		if to != Done && report.Error != "" { // see [planItem.withOutcome]
 			p.Trial.Error = p.errorLine(t, report)
 		}
 		if to == FailedAgain && it.state != FailedAgain {

@@ -26,6 +26,8 @@ func StageName(p failures.Plan) string {
 	switch {
 	case p.Waits(): // it will go on by itself, after an interval or a release
 		return "scheduled"
+	case p.Kind == failures.Discard && p.Fates[failures.Waiting] > 0:
+		return "undone"
 	case p.Stage != failures.Finished:
 		return string(p.Stage)
 	case p.Awaited() > 0 && !p.Quiet: // some sent messages have no result yet, and may still fail

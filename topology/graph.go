@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // GraphFormat is how a graph is written. The set is closed.
@@ -188,8 +189,22 @@ func (g *graph) mermaid(w io.Writer) error {
 }
 
 // mermaidText escapes s for a quoted label. Mermaid's escapes begin with #, so that needs one too: 35 is its code.
+// A name may have a control character, which a terminal would obey, so those get an escape too.
 func mermaidText(s string) string {
-	return strings.NewReplacer(`"`, "#quot;", "#", "#35;", "\n", " ").Replace(s)
+	var b strings.Builder
+	for _, r := range s {
+		switch {
+		case r == '"':
+			b.WriteString("#quot;")
+		case r == '\n':
+			b.WriteByte(' ')
+		case r == '#', !unicode.IsPrint(r):
+			fmt.Fprintf(&b, "#%d;", r)
+		default:
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }
 
 func (g *graph) dot(w io.Writer) error {

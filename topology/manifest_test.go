@@ -219,3 +219,16 @@ func TestDiffComparesTheTypeAndNotHowItIsSaid(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 }
+
+func TestGraph_writes_no_control_character(t *testing.T) {
+	odd := Topology{Queues: []Queue{{Name: "esc\x1b[31mRED\u202e\r"}}}
+	for format, want := range map[GraphFormat]string{Mermaid: `"esc#27;[31mRED#8238;#13;`, DOT: `"esc\x1b[31mRED\u202e\r`} {
+		var b strings.Builder
+		if err := Graph(&b, odd, RulesOf("4.3.6"), format); err != nil {
+			t.Fatal(err)
+		}
+		if got := b.String(); !strings.Contains(got, want) || strings.ContainsAny(got, "\x1b\u202e\r") {
+			t.Errorf("%s is %q", format, got)
+		}
+	}
+}

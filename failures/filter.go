@@ -47,6 +47,7 @@ import (
 //	INV-10*   key:order.*              a word or a value with wildcards
 //	body.qty>1   header.tenant=acme    a comparison, with = != < <= > or >=
 //	error:timeo   replay:ID            any part of the error, and the id of a replay
+//	body.qty:=5   key:=orders.paid     an exact match, in which case and spelling matter
 type Filter string
 
 // And returns f with another field, or with a phrase if field is empty. It quotes the value. The field may be a path,
@@ -187,6 +188,8 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 			return nil, errorf(ErrInvalid, "a state is all or one of %s, not %.60q", States(), c.Value)
 		case c.Is("state"):
 			q.states = States() // narrowed below
+		case c.IsExact("group") && !groupIDPattern.MatchString(c.Value):
+			return nil, errorf(ErrInvalid, "a group is named by 4 to 12 characters of its id, not by %.60q", c.Value)
 		case c.Is("queue", "place", "broker"):
 			c.Value = sanitize(c.Value, maxLine) // the stored names were sanitized too
 			conditionCount++
@@ -216,7 +219,12 @@ func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string)
 
 // addParts sorts the parts of q.root into the other fields of q.
 func (q *parsedFilter) addParts() error {
+	anyGroup := &filter.Node{Kind: filter.Any} // repeats of group:= are alternatives
 	for _, part := range q.root.Children {
+		if part.IsExact("group") {
+			anyGroup.Children = append(anyGroup.Children, part)
+			continue
+		}
 		repeatsSince := part.Is("since") && !q.since.IsZero()
 		repeatsBefore := part.Is("before") && !q.before.IsZero()
 		if repeatsSince || repeatsBefore {
@@ -224,7 +232,14 @@ func (q *parsedFilter) addParts() error {
 		}
 		q.add(part)
 	}
-	// A part such as "a OR b" needs the message itself, but may still narrow down which messages are read.
+	if len(anyGroup.Children) > 0 {
+		q.scanned = append(q.scanned, anyGroup)
+	}
+	return q.narrowScan()
+}
+
+// narrowScan uses that a part such as "a OR b" needs the message itself, but may still narrow down which are read.
+func (q *parsedFilter) narrowScan() error {
 	for _, part := range q.scanned {
 		if q.alternatives == nil && part.Kind != filter.Words { // the words of a phrase are in terms already
 			q.alternatives = indexAlternatives(part)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"sync"
@@ -518,8 +519,19 @@ func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.
 		Headers: sync.OnceValue(func() any { return shown().DecodedHeaders() }),
 		Texts:   sync.OnceValue(func() []string { return details().searchableTexts(body().Text) }),
 		Body:    body, Searched: Searched,
+		IsMasked: true, Undated: m.entry.FailedAt.IsZero(),
+		RawBody: func() []byte {
+			if len(shown().Hidden()) > 0 {
+				return nil
+			}
+			return m.Message.Body
+		},
 		Field: func(c *filter.Node) bool {
 			switch {
+			case c.IsExact("group"): // like the store's own groups, it goes by the whole error
+				return triage.Selection{Groups: []string{c.Value}}.Match(m.Stored, time.Time{})
+			case c.Kind == filter.ExactField:
+				return details().matchesExactly(c)
 			case c.Is(binFields...):
 				return s.binMatches(c, b)
 			case c.Is("number"):
@@ -534,6 +546,21 @@ func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.
 			return c.Matches(indexedFields[c.Name](details())...)
 		},
 	}
+}
+
+// matchesExactly tests id:=, key:=, replay:= or error:=.
+func (m *parsedMessage) matchesExactly(c *filter.Node) bool {
+	switch c.Name {
+	case "id":
+		withoutPosition := *m.Stored
+		withoutPosition.Position = math.MinInt32 // so that id:=#1 does not mean the place that it once had in its queue
+		return triage.Selection{IDs: []string{c.Value}}.Match(&withoutPosition, time.Time{})
+	case "key":
+		return c.MatchesExactly(m.entry.Key)
+	case "replay":
+		return c.MatchesExactly(m.entry.ReplayID)
+	}
+	return c.Matches(m.entry.Error, m.entry.Cause)
 }
 
 // This section drives a [messageSearch] in steps: for one page within a time limit, or through all matches in many

@@ -34,7 +34,7 @@ func ParseFilter(text string, now time.Time) (Filter, error) {
 		switch {
 		case c.Is("broker", "team", "state", "number", "upto", "after"):
 			return Filter{}, fmt.Errorf("%.60s needs a failure store, and a filter alone: name a queue in it as queue:NAME", c.Text)
-		case c.Is("group") && !isGroupPrefix(c.Value):
+		case (c.Is("group") || c.IsExact("group")) && !isGroupPrefix(c.Value):
 			return Filter{}, fmt.Errorf("group %.60q is not 4 to %d hexadecimal digits", c.Value, groupDigits)
 		}
 	}
@@ -60,6 +60,7 @@ func filterView(m *broker.Stored, names filterNames) *filter.Message {
 		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, entry(), body().Text) }),
 		Headers: sync.OnceValue(func() any { return dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body) }),
 		Body:    body,
+		RawBody: func() []byte { return m.Message.Body },
 	}
 }
 
@@ -95,10 +96,13 @@ func isInGroup(m *broker.Stored, id string) bool {
 
 // matchField tests one condition of the form NAME:VALUE against m.
 func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names filterNames) bool {
-	if c.Is("group") {
+	if c.Name == "group" { // a broker knows no joined groups, so group: is as exact as group:=
 		return isInGroup(m, c.Value)
 	}
 	e := entry()
+	if c.Kind == filter.ExactField {
+		return matchExactField(c, m, e)
+	}
 	switch c.Name {
 	case "id": // any of its ids, a prefix of the id in its failure headers, or the id that was given to holdfast park
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch || queues.WasParkedAs(m, c.Value)
@@ -117,4 +121,17 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names fil
 		return c.Matches(read(e)...)
 	}
 	return false
+}
+
+// matchExactField tests one condition of the form NAME:=VALUE against m.
+func matchExactField(c *filter.Node, m *broker.Stored, e *Entry) bool {
+	switch c.Name {
+	case "id":
+		return matchByID(m, c.Value) != noMatch
+	case "key":
+		return c.MatchesExactly(e.Key)
+	case "replay":
+		return c.MatchesExactly(e.ReplayID)
+	}
+	return c.Matches(e.Error, e.Cause)
 }

@@ -2,6 +2,7 @@ package triage
 
 import (
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -32,8 +33,15 @@ func valueSize(v any) int {
 	case []byte:
 		return size + len(v)
 	}
-	for name, member := range members(v) {
-		size += len(name) + valueSize(member)
+	switch v := typed.Plain(v).(type) {
+	case map[string]any:
+		for name, member := range v {
+			size += len(name) + valueSize(member)
+		}
+	case []any:
+		for _, item := range v {
+			size += 1 + valueSize(item)
+		}
 	}
 	return size
 }

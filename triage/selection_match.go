@@ -1,13 +1,11 @@
 package triage
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
@@ -28,8 +26,8 @@ type matcher struct {
 
 // valueCondition is one of the fields Keys, Error, Headers and Fields of a selection, in both of its readings.
 type valueCondition struct {
-	loosely []*filter.Node                              // the loose reading: all must match
-	exactly func(*broker.Stored) (filter.Result, error) // the error says why a result is Unknown
+	loosely []*filter.Node // the loose reading: all must match
+	exactly func(*broker.Stored, *filter.Message) filter.Result
 }
 
 // matchResult is what a matcher says of one message.
@@ -72,10 +70,14 @@ func (s Selection) valueConditions(now time.Time) (all []valueCondition) {
 		all = append(all, valueCondition{[]*filter.Node{anyOf("error", s.Error)}, s.matchErrorExactly})
 	}
 	if len(s.Headers) > 0 {
-		all = append(all, valueCondition{comparisons("header.", s.Headers, now), s.matchHeadersExactly})
+		headers := exactComparisons("header", s.Headers)
+		exactly := func(_ *broker.Stored, view *filter.Message) filter.Result { return filter.EvalAll(headers, view.Test) }
+		all = append(all, valueCondition{comparisons("header.", s.Headers, now), exactly})
 	}
 	if len(s.Fields) > 0 {
-		all = append(all, valueCondition{comparisons("body.", s.Fields, now), s.matchFieldsExactly})
+		fields := exactComparisons("body", s.Fields)
+		exactly := func(_ *broker.Stored, view *filter.Message) filter.Result { return view.HasExactFields(fields...) }
+		all = append(all, valueCondition{comparisons("body.", s.Fields, now), exactly})
 	}
 	return all
 }
@@ -96,6 +98,13 @@ func timeCondition(field string, at time.Time) *filter.Node {
 func comparisons(prefix string, all []Condition, now time.Time) (parts []*filter.Node) {
 	for _, c := range all {
 		parts = append(parts, globCondition(prefix+c.Path, c.Value, now))
+	}
+	return parts
+}
+
+func exactComparisons(source string, all []Condition) (parts []*filter.Node) {
+	for _, c := range all {
+		parts = append(parts, filter.ExactComparison(source, c.Path, c.Value.String()))
 	}
 	return parts
 }
@@ -122,11 +131,9 @@ func (compiled *matcher) match(m *broker.Stored) matchResult {
 	view := filterView(m, compiled.names)
 	loosely := filter.EvalAll(compiled.conditions, view.Test)
 	exactly := loosely
-	doubt := view.Doubt
 	for i := 0; i < len(compiled.values) && loosely != filter.No; i++ {
-		result, cause := compiled.values[i].exactly(m)
+		result := compiled.values[i].exactly(m, view)
 		exactly = min(exactly, result)
-		doubt = cmp.Or(doubt, cause)
 		if result != filter.Yes { // an exact match is also a loose one, so only now is the filter needed
 			loosely = min(loosely, max(result, filter.EvalAll(compiled.values[i].loosely, view.Test)))
 		}
@@ -138,7 +145,7 @@ func (compiled *matcher) match(m *broker.Stored) matchResult {
 	v := matchResult{selected: result == filter.Yes}
 	v.inexact = !v.selected && loosely == filter.Yes
 	if result == filter.Unknown {
-		v.uncheckedCause = cmp.Or(doubt, view.Doubt)
+		v.uncheckedCause = view.Doubt
 	}
 	return v
 }
@@ -152,24 +159,16 @@ func (s Selection) matchesIDs(m *broker.Stored) bool {
 	return len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))
 }
 
-func (s Selection) matchKeyExactly(m *broker.Stored) (filter.Result, error) {
+func (s Selection) matchKeyExactly(m *broker.Stored, _ *filter.Message) filter.Result {
 	_, ok := firstMatch(s.Keys, Origin(m).Key)
-	return filter.If(ok), nil
+	return filter.If(ok)
 }
 
-func (s Selection) matchErrorExactly(m *broker.Stored) (filter.Result, error) {
+func (s Selection) matchErrorExactly(m *broker.Stored, _ *filter.Message) filter.Result {
 	record := libraryRecord(m)
 	text := record.Error + "\n" + record.Cause
 	if m.Capture != nil {
 		text += "\n" + m.Capture.Error + "\n" + m.Capture.Cause
 	}
-	return filter.If(strings.Contains(strings.ToLower(text), strings.ToLower(s.Error))), nil
-}
-
-func (s Selection) matchHeadersExactly(m *broker.Stored) (filter.Result, error) {
-	return filter.If(matchAll(s.Headers, dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body))), nil
-}
-
-func (s Selection) matchFieldsExactly(m *broker.Stored) (filter.Result, error) {
-	return matchBody(s.Fields, m.Message)
+	return filter.If(strings.Contains(strings.ToLower(text), strings.ToLower(s.Error)))
 }

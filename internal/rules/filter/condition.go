@@ -38,7 +38,7 @@ const (
 var (
 	// fieldStart matches "queue:". comparisonStart matches a path and an operator, such as "body.qty>=" or "qty = ".
 	fieldStart      = regexp.MustCompile(`^([a-z]+):`)
-	comparisonStart = regexp.MustCompile(`^((?:[\pL_$@]|` + inQuotes + `)` + pathRest + `)(` + operators + `|:| +(?:` + operators + `) +)`)
+	comparisonStart = regexp.MustCompile(`^((?:[\pL_$@]|` + inQuotes + `)` + pathRest + `)(` + operators + `|:=|:| +(?:` + operators + `) +)`)
 	sourcePrefix    = regexp.MustCompile(`^(body|headers?|\$)\.`)
 
 	// quotedValue matches quoted texts with wildcards around them, such as "New Y"*. valuePiece matches one of either.
@@ -72,14 +72,19 @@ func (p *parser) condition() (*Node, error) {
 	if err := n.refuseForeignSyntax(); err != nil {
 		return nil, err
 	}
+	var err error
 	switch n.Kind {
 	case Field:
-		return n, n.finishField(p.now)
+		err = n.finishField(p.now)
 	case Comparison:
-		return n, n.finishComparison()
+		err = n.finishComparison()
 	default:
-		return n, n.finishWords()
+		err = n.finishWords()
 	}
+	if err == nil && n.exact {
+		err = n.finishExact()
+	}
+	return n, err
 }
 
 func (p *parser) countTowardsLimits(n *Node) error {
@@ -121,7 +126,11 @@ func (p *parser) readFieldName(n *Node, name string) {
 	if isAlwaysField || hasValue {
 		n.Kind = Field
 		n.Name = name
+		n.exact = strings.HasPrefix(rest[len(name):], exactOperator)
 		p.at += len(name) + 1
+		if n.exact {
+			p.at++ // the =
+		}
 	}
 }
 
@@ -136,19 +145,20 @@ func (p *parser) readPathAndOperator(n *Node) {
 
 	// A path that begins with "body." or "header." is certainly meant as one. Without that, it may be pasted text.
 	prefix := sourcePrefix.FindString(rest)
-	if prefix == "" && (operator == ":" || pastedText.MatchString(rest)) {
+	if prefix == "" && (operator[0] == ':' || pastedText.MatchString(rest)) {
 		return
 	}
 	n.Kind = Comparison
 	n.Name = path[len(prefix):]
 	n.source = sourceOfPrefix[prefix]
 	n.operator = operatorSpellings.Replace(operator)
+	n.exact = operator == exactOperator
 	p.at += len(whole)
 }
 
 var sourceOfPrefix = map[string]string{"body.": "body", "$.": "body", "header.": "header", "headers.": "header"}
 
-var operatorSpellings = strings.NewReplacer(" ", "", "==", "=", ":", "=", "<>", "!=")
+var operatorSpellings = strings.NewReplacer(" ", "", "==", "=", ":=", "=", ":", "=", "<>", "!=")
 
 // readValue reads the value as it was typed, and notes in n whether it is in quotes.
 func (p *parser) readValue(n *Node) string {
@@ -184,7 +194,7 @@ func endOfPlainValue(text string) int {
 
 // asComparedDate reads text as a date, if n is a comparison. A text that is also a number counts as a number.
 func (n *Node) asComparedDate(text string) (date time.Time, isDate bool) {
-	if n.Kind != Comparison || content.ParseNumber(text) != nil {
+	if n.Kind != Comparison || n.exact || content.ParseNumber(text) != nil {
 		return time.Time{}, false
 	}
 	return timetext.AnyDate(text)

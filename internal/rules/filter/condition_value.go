@@ -40,7 +40,7 @@ func (n *Node) setQuotedValue(raw string) error {
 			text = unquoted
 		}
 		value.WriteString(text)
-		if isWildcard || n.isOnQueueOrBroker() { // in such names, quotes do not turn wildcards off
+		if isWildcard || (n.isOnQueueOrBroker() && !n.exact) { // in such names, quotes do not turn wildcards off
 			wild = wild || strings.ContainsAny(text, "*?")
 			expression.WriteString(n.globToRegexp(text))
 		} else {
@@ -107,7 +107,7 @@ func (n *Node) compile(expression string) (err error) {
 		expression = wordEdge + `(?i:` + expression + `)` + wordEdge
 	case n.Is("error"): // any part, in any case
 		expression = `(?is)` + expression
-	case n.Kind == Comparison, n.isOnQueueOrBroker(): // the whole value, and case matters
+	case n.Kind == Comparison, n.isOnQueueOrBroker(), n.exact: // the whole value, and case matters
 		expression = `(?s)^` + expression + `$`
 	default: // the whole value, in any case
 		expression = `(?is)^` + expression + `$`

@@ -75,7 +75,7 @@ func (n *Node) describeCondition(negated bool) string {
 	switch {
 	case n.Kind == Words:
 		return "the text" + contains + value
-	case n.Is("error"):
+	case n.Is("error"), n.IsExact("error"):
 		return "the error" + contains + value
 	case n.Kind == Comparison:
 		return "the " + sourceWords[n.source] + n.Name + " is " + n.describeComparison(negated)
@@ -104,12 +104,14 @@ func (n *Node) describeComparison(negated bool) string {
 
 func (n *Node) describeValue() string {
 	switch {
-	case n.Is("since", "before"):
+	case n.isOnTime():
 		return n.Time.UTC().Format("2006-01-02 15:04:05 UTC")
 	case n.Is("state") && n.Value == "all":
 		return "any"
 	case n.Wild():
 		return fmt.Sprintf("something like %q", n.Value)
+	case n.exact && n.Kind == Comparison, n.IsExact("key"):
+		return fmt.Sprintf("exactly %q", n.Value)
 	case n.number != nil, n.Is("number", "upto", "after", "reason"):
 		return n.Value
 	}

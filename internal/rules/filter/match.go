@@ -67,7 +67,7 @@ var errUndated = errors.New("no time of failure is recorded")
 
 // Message is what a filter sees of a message. Its functions are called only if a condition needs them.
 type Message struct {
-	Field    func(*Node) bool // tests a condition on any field but since: and before:
+	Field    func(*Node) bool // tests a condition on any field, also with :=, but since and before
 	FailedAt time.Time        // zero if it is not known
 	Texts    func() []string  // the texts in which words are searched
 	Searched int              // how many bytes of the body are in Texts; 0 means all
@@ -76,6 +76,14 @@ type Message struct {
 	Headers func() any
 	Body    func() content.Body
 	Format  func(any) string // writes the value of a header as text
+
+	// Comparisons with := also read these. RawBody returns the body as it was sent, or nil if that has hidden values.
+	// IsMasked says that [content.Mask] in a text stands for a hidden value.
+	RawBody  func() []byte
+	IsMasked bool
+
+	// Undated says that FailedAt only stands in for an unknown time, so that since:= and before:= cannot use it.
+	Undated bool
 
 	// Doubt says why a result was Unknown. The first condition that could not read or compare a value sets it.
 	Doubt error
@@ -94,15 +102,17 @@ func (m *Message) noteUnknown(cause error) Result {
 // Test evaluates one condition for the message. Pass it to [Node.Eval].
 func (m *Message) Test(c *Node) Result {
 	switch {
+	case c.Kind == Comparison && c.exact:
+		return m.compareExactly(c)
 	case c.Kind == Comparison:
 		return m.compare(c)
 	case c.Kind == Words:
 		return m.hasWords(c)
-	case !c.Is("since", "before"):
+	case !c.isOnTime():
 		return If(m.Field(c))
-	case m.FailedAt.IsZero():
+	case m.FailedAt.IsZero(), c.exact && m.Undated:
 		return m.noteUnknown(errUndated)
-	case c.Is("before"):
+	case c.Name == "before":
 		return If(m.FailedAt.Before(c.Time))
 	}
 	return If(!m.FailedAt.Before(c.Time))
@@ -117,7 +127,7 @@ func (n *Node) matchesValue(value string) bool {
 		return false
 	case n.Wild():
 		return n.pattern.MatchString(value)
-	case n.Is("error"):
+	case n.Is("error"), n.IsExact("error"):
 		return strings.Contains(strings.ToLower(value), strings.ToLower(n.Value))
 	case n.isOnQueueOrBroker():
 		return value == n.Value

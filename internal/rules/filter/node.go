@@ -21,6 +21,7 @@ const (
 	Words                  // bank, or "no funds"
 	Field                  // queue:orders
 	Comparison             // body.qty>1
+	ExactField             // key:=orders.paid; see exact.go
 )
 
 // Node is a filter, or a part of one.
@@ -28,7 +29,7 @@ type Node struct {
 	Kind      Kind
 	Children  []*Node
 	Text      string // as it was typed, with its parentheses
-	Condition        // zero unless Kind is Words, Field or Comparison
+	Condition        // zero if it has children
 
 	// mergedChildren is what a node of the kind All evaluates: its Children, with a repeated field such as
 	// queue:a queue:b turned into one Any.
@@ -53,7 +54,8 @@ type Condition struct {
 
 	pattern    *regexp.Regexp // nil unless Value has wildcards
 	quoted     bool
-	start, end int // offsets in the filter's text
+	exact      bool // it is written with :=
+	start, end int  // offsets in the filter's text
 }
 
 // Wild reports whether the value has wildcards.
@@ -78,8 +80,11 @@ func (n *Node) Contains(match func(*Node) bool) bool {
 func (n *Node) Is(fields ...string) bool { return n.Kind == Field && slices.Contains(fields, n.Name) }
 
 // isOnQueueOrBroker reports whether n is a condition on the name of a queue or broker. Case matters in those, and
-// wildcards work even in quotes.
+// wildcards work even in quotes, except after :=.
 func (n *Node) isOnQueueOrBroker() bool { return n.Is("queue", "place", "broker") }
+
+// isOnTime reports whether n is a condition on the time of failure.
+func (n *Node) isOnTime() bool { return n.Is("since", "before") || n.IsExact("since", "before") }
 
 // Only reports whether all conditions in n are on these fields.
 func (n *Node) Only(fields ...string) bool {

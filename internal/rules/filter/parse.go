@@ -141,11 +141,12 @@ func (n *Node) mergeRepeated() error {
 		switch {
 		case n.isLowerCaseKeyword(i):
 			return fmt.Errorf("write %s in capitals. %s", strings.ToUpper(c.Text), quoteHint)
-		case c.Is("queue", "place", "broker", "team", "group", "reason", "state", "number"):
-			either := alternatives[c.Name]
+		case c.Is("queue", "place", "broker", "team", "group", "reason", "state", "number"), c.IsExact("group"):
+			field := fmt.Sprint(c.Name, c.exact) // queue:=a narrows queue:b
+			either := alternatives[field]
 			if either == nil {
 				either = &Node{Kind: Any}
-				alternatives[c.Name] = either
+				alternatives[field] = either
 				n.mergedChildren = append(n.mergedChildren, either)
 			}
 			either.Children = append(either.Children, c)

@@ -85,10 +85,14 @@ func Append(text, part string) string {
 // FixTimes turns the ages in a filter into times, so that it means the same later.
 func FixTimes(text string, now time.Time) string {
 	return rewrite(text, now, func(c *Node) string {
-		if !c.Is("since", "before") {
+		if !c.isOnTime() {
 			return ""
 		}
-		return c.Name + ":" + c.Time.UTC().Format(time.RFC3339Nano)
+		operator := ":"
+		if c.exact {
+			operator = exactOperator
+		}
+		return c.Name + operator + c.Time.UTC().Format(time.RFC3339Nano)
 	})
 }
 

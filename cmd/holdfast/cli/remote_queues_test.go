@@ -97,7 +97,7 @@ func TestRemote_a_scan_neither_shows_nor_selects_by_hidden_values(t *testing.T) 
 	o.runLine("plan cancel 1", cmdutil.ExitOK)
 	o.runLine("peek orders --output json", cmdutil.ExitOK, `"type":"message_without_hidden_values"`)
 	o.runLine("discard orders --filter body.card!=4111-2222 --yes --why x", cmdutil.ExitIncomplete, "nothing was done")
-	o.runLine("discard orders --header customer=* --yes --why x", cmdutil.ExitIncomplete, "the console hides values that may change")
+	o.runLine("discard orders --header customer=* --yes --why x", cmdutil.ExitIncomplete, "nothing was done", "the compared value is hidden")
 	o.runLine("discard orders --field qty=1 --yes --why x", cmdutil.ExitOK, "discard of 1 message")
 }
 
@@ -126,7 +126,7 @@ func TestRemote_a_cut_scan_or_an_older_console_changes_nothing(t *testing.T) {
 	o := newConsoleFixture(t)
 	o.storeUsualFailures()
 	o.behindProxy("/drained", func(_ http.Header, body string) string { return strings.SplitAfter(body, "\n")[0] })
-	o.runLine("discard orders --yes --why x", cmdutil.ExitIncomplete, "broke off")
+	o.runLine("discard orders --id c0000002 --yes --why x", cmdutil.ExitIncomplete, "broke off")
 	withoutRevision := func(header http.Header, body string) string {
 		header.Del(apirevision.Header)
 		return body

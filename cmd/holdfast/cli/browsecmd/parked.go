@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
 // holdfast parked lists failed messages: those that a Holdfast consumer has parked in a queue of its own, dead letters,
@@ -21,6 +22,7 @@ type parkedFlags struct {
 	selector     queuesession.Selector
 	listMessages bool // --messages
 	groupsOnly   bool // --messages=false; without the flag, neither is set
+	hasOwnLimit  bool // --limit is given
 }
 
 // browsingHelp is part of the help of parked and peek.
@@ -40,6 +42,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
 		RunE: func(cmd *cobra.Command, operands []string) error {
 			f.groupsOnly = cmd.Flags().Changed("messages") && !f.listMessages
+			f.hasOwnLimit = cmd.Flags().Changed("limit")
 			if r.CSV() {
 				f.selector.Limit = cmdutil.GivenLimit(cmd, f.selector.Limit)
 			}
@@ -47,14 +50,14 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		},
 	}
 	f.queueFlags.AddWithDiscovery(cmd)
-	f.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
+	f.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all. By default, a named queue's stored messages are all counted")
 	cmd.Flags().BoolVar(&f.listMessages, "messages", false, "list each message with its id; --messages=false lists none, and in JSON only the groups")
 	return cmd
 }
 
 // parked runs holdfast parked.
 func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []string) (err error) {
-	req, err := newParkedRequest(r, f, operands)
+	req, err := newParkedRequest(ctx, r, f, operands)
 	if err != nil {
 		return err
 	}
@@ -94,6 +97,15 @@ func parked(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, operands []
 	}
 	suspects, warnings := findSuspects(ctx, session, req)
 	warnings.Print(r)
+	if listing, isLarge := largeStoreListing(ctx, session, req, found); isLarge {
+		return errors.Join(listing.print(ctx), printSuspects(session, suspects))
+	}
+	return scanAndPrint(ctx, session, req, found, suspects)
+}
+
+// scanAndPrint is the rest of [parked] for text and JSON.
+func scanAndPrint(ctx context.Context, session *queuesession.Session, req *parkedRequest, found foundQueues, suspects []parking.Report) (err error) {
+	r := session.Runtime
 
 	// Read the queues. JSON is printed meanwhile, and for the text only facts are collected.
 	jsonLines := newJSONPrinter(r, req)

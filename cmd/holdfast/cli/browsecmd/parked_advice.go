@@ -53,7 +53,8 @@ func (a advisor) advise(ctx context.Context, summaries []queuesession.Summary, g
 			g = groups[i]
 		}
 		steps = append(steps, suggestion("see one", a.showCommand(g.first)))
-		if !a.req.hasFilterOtherThanGroup() { // A suggested replay would lack that filter, and take too much.
+		// A suggested replay would lack such a filter, and take too much.
+		if !a.req.hasFilterOtherThanGroup() && !areAllPlanned(a.session, a.scan) {
 			// This may withdraw --allow-side-effects, from the replay and the later steps. It changes only a's copy.
 			a.commands.allowsSideEffects = a.replayAllowsSideEffects(g)
 			steps = append(steps, a.newReplayAdvisor().advise(ctx, g, groups)...)

@@ -24,6 +24,7 @@ func collectNotes(ctx context.Context, session *queuesession.Session, req *parke
 		caveats = append(caveats, waitingCopiesNotes(req, summaries)...)
 		caveats = append(caveats, delayQueueNotes(ctx, session.Catalog, summaries)...)
 	}
+	caveats = append(caveats, openPlanNotes(session, scan)...)
 	caveats = append(caveats, uncountedHoldNotes(summaries)...)
 	caveats = append(caveats, otherNamespaceNotes(ctx, session, req, scan)...)
 	if !scan.hasFoundAny() {

@@ -67,11 +67,15 @@ func (q *queueRead) skipAll(why string) {
 
 // skipTaken counts as skipped the messages that have gone between the count and the scan.
 func (q *queueRead) skipTaken() {
-	gone := q.outcome.Gone
-	q.skipped += gone
+	q.skipped += q.outcome.Gone
 	q.whySkipped = cmp.Or(q.whySkipped, "another client has just taken them; look again")
-	q.depth.Messages -= gone
-	q.outcome.Total -= gone
+	q.forgetGone()
+}
+
+// forgetGone takes the messages that have gone between the count and the scan out of the counts.
+func (q *queueRead) forgetGone() {
+	q.depth.Messages -= q.outcome.Gone
+	q.outcome.Total -= q.outcome.Gone
 	q.outcome.Gone = 0
 }
 

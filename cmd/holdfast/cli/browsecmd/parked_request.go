@@ -1,6 +1,8 @@
 package browsecmd
 
 import (
+	"context"
+
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
@@ -26,18 +28,20 @@ type parkedRequest struct {
 	hasTopic bool             // one of the names was a topic, and sources has its consumer groups
 	isShared bool             // --shared: all consumers park in one queue
 
-	selection triage.Selection
-	limit     int // how many messages to browse in each queue; 0 is all
+	selection   triage.Selection
+	limit       int  // how many messages to browse in each queue; 0 is all
+	hasOwnLimit bool // the user has given --limit
 
 	isText       bool // the output is neither JSON nor CSV
 	listMessages bool // --messages
 	groupsOnly   bool // --messages=false
 }
 
-func newParkedRequest(r *cmdutil.Runtime, f *parkedFlags, operands []string) (*parkedRequest, error) {
-	typed, err := f.selector.SplitOperands(operands)
-	if err != nil {
-		return nil, err
+func newParkedRequest(ctx context.Context, r *cmdutil.Runtime, f *parkedFlags, typed []string) (_ *parkedRequest, err error) {
+	if !f.selector.NamesOnlyQueues(ctx, r, typed) {
+		if typed, err = f.selector.SplitOperands(typed); err != nil {
+			return nil, err
+		}
 	}
 	selection, err := f.selector.Selection()
 	if err != nil {
@@ -45,7 +49,7 @@ func newParkedRequest(r *cmdutil.Runtime, f *parkedFlags, operands []string) (*p
 	}
 	return &parkedRequest{
 		sources: typed, from: f.queueFlags.From, namesFailureQueue: f.queueFlags.From != "", isShared: f.queueFlags.Shared,
-		selection: selection, limit: f.selector.Limit,
+		selection: selection, limit: f.selector.Limit, hasOwnLimit: f.hasOwnLimit,
 		isText: !r.JSON() && !r.CSV(), listMessages: f.listMessages, groupsOnly: f.groupsOnly,
 	}, nil
 }
@@ -65,6 +69,13 @@ func (req *parkedRequest) namesSources() bool { return len(req.sources) > 0 }
 
 // searchesAll reports whether the user has named no queue of any kind.
 func (req *parkedRequest) searchesAll() bool { return !req.namesSources() && req.from == "" }
+
+// countsWholeStore reports whether the default limit does not apply to stored messages. It protects a broker, and bounds
+// a list of single messages. The counts of a named queue need neither.
+func (req *parkedRequest) countsWholeStore() bool {
+	listsEach := req.listMessages || (!req.isText && !req.groupsOnly)
+	return !req.hasOwnLimit && !req.searchesAll() && !listsEach
+}
 
 func (req *parkedRequest) isFiltered() bool { return !req.selection.Empty() }
 

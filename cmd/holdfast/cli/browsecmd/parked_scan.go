@@ -140,6 +140,9 @@ func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 		ScanLimit: s.req.limit, // How many messages to examine, whether or not they match.
 		Ambiguous: true,        // List all messages that have a selected id, and not just the first.
 	}
+	if isStored && s.req.countsWholeStore() {
+		options.ScanLimit = 0
+	}
 	read.outcome, err = triage.List(ctx, s.session.Broker, read.Place, options, func(m *broker.Stored) error {
 		if needsRecord && queuesession.LacksFailureRecord(m) {
 			read.liveWork++
@@ -147,6 +150,9 @@ func (s scanner) browse(ctx context.Context, read *queueRead) (err error) {
 		}
 		return s.addMessage(read, m)
 	})
+	if isStored { // A running plan may have closed some since they were counted.
+		read.forgetGone()
+	}
 	return err
 }
 

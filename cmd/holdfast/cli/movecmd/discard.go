@@ -3,7 +3,6 @@ package movecmd
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -139,13 +138,7 @@ func confirmDiscard(ctx context.Context, r *cmdutil.Runtime, counted moveSteps) 
 	if !r.Yes && !r.StdinTerminal {
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
-	var affectedQueues []string
-	for _, step := range counted.steps {
-		if step.expected > 0 {
-			affectedQueues = append(affectedQueues, step.Queue)
-		}
-	}
-	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(counted.expected, "message"), strings.Join(affectedQueues, ", "))
+	return r.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(counted.expected, "message"), counted.affectedQueues())
 }
 
 // planRequest describes the same discard for messages that are in a failure store.

@@ -194,7 +194,7 @@ func noteNothingToExport(session *queuesession.Session, steps []moveStep) {
 
 func (f *exportFlags) write(ctx context.Context, session *queuesession.Session, reporter *resultReporter, counted moveSteps) error {
 	if f.remove {
-		if err := reporter.Confirm(ctx, "Export and remove %s?", textfmt.Count(counted.expected, "message")); err != nil {
+		if err := reporter.Confirm(ctx, "Export and remove %s from %s?", textfmt.Count(counted.expected, "message"), counted.affectedQueues()); err != nil {
 			return err
 		}
 	}

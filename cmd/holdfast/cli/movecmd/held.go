@@ -115,15 +115,17 @@ func describeHeldLeft(r *cmdutil.Runtime, hold contents.Hold, selector *queueses
 // commandForHeld returns the command that applies verb to the selected messages of a hold queue. holdfast resume takes
 // the name of the source, and the other commands take the hold queue as --from.
 func commandForHeld(r *cmdutil.Runtime, hold contents.Hold, selector *queuesession.Selector, verb string) string {
-	if verb == "resume" && hold.Source == "" { // The hold queue's name does not show the source, which resume needs.
-		verb = "replay"
+	flags, isResume := strings.CutPrefix(verb, "resume")
+	if isResume && hold.Source == "" { // The hold queue's name does not show the source, which resume needs.
+		verb = "replay" + flags
+		isResume = false
 	}
 	words := append([]string{verb}, selector.Args()...)
 	words = append(words, cmdutil.FlagArgs("limit", render.UnlessZero("", selector.Limit))...)
 	if r.BrokerURL != "" {
 		words = append(words, "--broker URL") // The real one may have a password.
 	}
-	if verb == "resume" {
+	if isResume {
 		if r.Namespace != app.DefaultNamespace {
 			words = append(words, "--namespace "+textfmt.ShellWord(r.Namespace))
 		}

@@ -2,128 +2,148 @@ package movecmd
 
 import (
 	"context"
-	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// A plan selects by a filter, and the user has given queues and flags. The two differ in small ways: for example, a
-// filter may see values that a console hides from the command. So this file guesses a filter, and lets the store
-// confirm that it selects exactly the messages that the command has found. Failing that, it lists the messages by their
-// numbers.
+// A plan selects by a filter, and the user has given queues and flags. This file translates the queues, and
+// [queuesession.FilterAsOnBroker] the flags. The result takes no message that the same words would leave on a broker.
 
-// maxSuggestedNumbers is how many messages a filter names one by one.
-const maxSuggestedNumbers = 100
-
-// findFilter returns the filter for exactly the messages that were found, or "" if there is none. advice is what to
-// tell the user if the plan does not run.
-func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter, advice string) {
-	store := s.Broker.Store
-	inQueues := s.filterOfDrainedQueues()
-	if s.request.noPlanReason != "" {
-		return "", s.request.noPlanReason
-	}
-	if !s.hasMatches() {
-		if why := s.whyRetryingStays(ctx); why != "" {
-			return "", why
-		}
-		return "", "no failed message fits. To see what the store has: " + store.Command("messages", inQueues.And("state", "all"))
-	}
-
-	// If hidden values may change what matches, only the store, which sees them, can say that the numbers are right.
-	mayBeMisled := s.Broker.HasMaskedValues && readsContent(s.selection)
-	// Numbers cannot select held messages, which are not in the store, or the later failures of a plan that keeps
-	// trying.
-	needsMoreThanNumbers := len(s.plannedHolds) > 0 || s.request.action.Schedule.KeepTrying
-	// Apart from those cases, a single message is simply named by its number.
-	if len(s.numbers) > 1 || mayBeMisled || needsMoreThanNumbers {
-		if selected, messages := s.guessFilter(ctx, inQueues); selected != "" {
-			return selected, s.request.adviceToGiveWhy(store, selected, messages)
-		}
-	}
-	if mayBeMisled {
-		return "", "the console hides values that may change what this selects. Give the filter without the queue, as in: " +
-			store.Command("messages", inQueues+" "+queuesession.FilterOf(s.selection))
-	}
-	if len(s.numbers) > maxSuggestedNumbers {
-		return "", fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
-			len(s.numbers), maxSuggestedNumbers, store.Command("messages", inQueues))
-	}
-	selected = s.limitToSources(storebackend.NumberFilter(s.numbers...), s.trustedSources())
-	return selected, s.request.adviceToGiveWhy(store, selected, len(s.numbers))
+// placeScope is some failure queues, and the sources whose messages the command takes from them.
+type placeScope struct {
+	places  []string
+	sources []string // nil means any; "" stands for the dead letters that name none
 }
 
-// filterOfDrainedQueues selects all messages that the store has taken from the command's queues, of which there must be
-// at least one. In a filter, "place" is the failure queue from which a message was taken. The result names the broker
-// only if the store has several.
-func (s *storeSearch) filterOfDrainedQueues() (selected failures.Filter) {
+// addScope adds a failure queue. Queues with the same sources share a scope, which keeps the filter short.
+func addScope(scopes []placeScope, place string, sources []string) []placeScope {
+	scopes = slices.Clone(scopes)
+	i := slices.IndexFunc(scopes, func(scope placeScope) bool { return slices.Equal(scope.sources, sources) })
+	if i < 0 {
+		return append(scopes, placeScope{[]string{place}, sources})
+	}
+	scopes[i].places = slices.Concat(scopes[i].places, []string{place})
+	return scopes
+}
+
+// storedScopes returns the scopes of the queues that the store drains.
+func (s *storeSearch) storedScopes(ctx context.Context) (scopes []placeScope) {
 	for _, place := range s.drained {
-		selected = selected.And("place", s.Broker.StoredPlace(place.Queue).Queue)
-	}
-	brokerName := s.Broker.StoredPlace(s.drained[0].Queue).Broker
-	if slices.ContainsFunc(s.Broker.Store.Snapshot.Places, func(p failures.Place) bool { return p.Broker != brokerName }) {
-		selected = selected.And("broker", brokerName)
-	}
-	return selected
-}
-
-// guessFilter translates the command's flags. It returns "" if the store selects other messages with the result. The
-// filter is pinned to the present, so that it does not take messages that fail later, unless the plan keeps trying.
-func (s *storeSearch) guessFilter(ctx context.Context, inQueues failures.Filter) (selected failures.Filter, messages int) {
-	store := s.Broker.Store
-	var sourcesOfHolds []string
-	held := 0
-	for _, hold := range s.plannedHolds {
-		inQueues = inQueues.And("place", hold.Queue)
-		sourcesOfHolds = append(sourcesOfHolds, hold.Source)
-		held += hold.Count
-	}
-	guess := inQueues + " " + queuesession.FilterOf(s.selection)
-	if len(s.numbers) == 0 { // No stored message leads the plan to the holds, so the filter must name their sources.
-		const lastNumber = 0
-		return storebackend.AndAnyOf(guess, "queue", sourcesOfHolds...).Pinned(store.Snapshot.At, lastNumber), held
-	}
-	// Try the filter with the trusted sources, which may be none, and then with the named ones. Numbers rise, so the
-	// highest one that was found shuts out later failures.
-	for _, sources := range [][]string{s.trustedSources(), s.request.sources} {
-		candidate := s.limitToSources(guess, sources).Pinned(store.Snapshot.At, slices.Max(s.numbers))
-		if store.SelectsExactly(ctx, candidate, s.numbers) {
-			return candidate, queuesession.CapAtLimit(len(s.numbers)+held, s.request.selector.Limit)
+		if sources := s.sourcesIn(ctx, place); sources == nil || len(sources) > 0 {
+			scopes = addScope(scopes, s.Broker.StoredPlace(place.Queue).Queue, sources)
 		}
 	}
-	return "", 0
+	return scopes
 }
 
-// limitToSources narrows a filter to these sources, and to the dead letters without one if the command takes those.
-func (s *storeSearch) limitToSources(selected failures.Filter, sources []string) failures.Filter {
-	selected = storebackend.AndAnyOf(selected, "queue", sources...)
-	if s.hasUnnamed {
-		selected = selected.And("queue", "")
-	}
-	return selected
-}
-
-// trustedSources returns the named sources in each spelling that the stored messages use. If only a message's headers
-// name its queue, a plan sends it there only if the filter names that queue too.
-func (s *storeSearch) trustedSources() []string {
-	if !s.request.namedSourcesOnly {
+// sourcesIn returns the sources whose messages the command takes from a drained queue, in each spelling that the stored
+// messages use. It returns nil for any source, and an empty list for none.
+func (s *storeSearch) sourcesIn(ctx context.Context, place triage.Place) []string {
+	if place.Of == "" && !s.request.namedSourcesOnly {
 		return nil
 	}
-	sources := slices.Clone(s.request.sources)
-	for oldSpelling, current := range s.Broker.OldSpellings {
-		if slices.Contains(s.request.sources, current) {
-			sources = append(sources, oldSpelling)
+	candidates := slices.Clone(s.request.sources)
+	stored := s.Broker.StoredPlace(place.Queue)
+	for _, backlog := range s.Broker.Store.Snapshot.Backlogs {
+		if backlog.Broker == stored.Broker && backlog.Place == stored.Queue && !slices.Contains(candidates, backlog.Queue) {
+			candidates = append(candidates, backlog.Queue)
 		}
 	}
-	return sources
+	return slices.DeleteFunc(append([]string{}, candidates...), func(source string) bool { return !s.takesSource(ctx, place, source) })
 }
 
-// readsContent reports whether a selection looks at parts of a message in which values may be hidden.
-func readsContent(selection triage.Selection) bool {
-	hasText := selection.Filter.String() != "" || selection.Error != ""
-	return hasText || len(selection.Groups)+len(selection.Headers)+len(selection.Fields) > 0
+// takesSource reports whether the command takes the messages in place that have failed in source, which may be "".
+func (s *storeSearch) takesSource(ctx context.Context, place triage.Place, source string) bool {
+	if source == "" {
+		mayBeAnothers := place.Of != "" && place.Strict
+		return !mayBeAnothers && (!s.request.namedSourcesOnly || s.takesUnnamedFrom(ctx, place))
+	}
+	source = broker.QueueName(ctx, s.Driver, source)
+	isSource := func(name string) bool {
+		name = broker.QueueName(ctx, s.Driver, name)
+		return name == source || (place.ByTopic && queuename.Overlap(name, source))
+	}
+	isOfPlace := place.Of == "" || isSource(place.Of) || slices.ContainsFunc(place.Also, isSource)
+	return isOfPlace && (!s.request.namedSourcesOnly || slices.Contains(s.request.sources, source))
+}
+
+// takesUnnamedFrom reports whether the dead letters in a place that name no queue belong to one of the named sources.
+func (s *storeSearch) takesUnnamedFrom(ctx context.Context, place triage.Place) bool {
+	return s.request.takesUnnamed && slices.ContainsFunc(s.request.sources, func(source string) bool {
+		return s.Queues.IsOwnDeadLetterQueue(ctx, place.Queue, source, broker.Depth{})
+	})
+}
+
+// withHolds returns the stored scopes together with the holds whose messages the plan takes.
+func (s *storeSearch) withHolds() (scopes []placeScope) {
+	if len(s.numbers) > 0 {
+		scopes = s.scopes
+	}
+	for _, hold := range s.plannedHolds {
+		var sources []string
+		if s.request.namedSourcesOnly {
+			sources = s.request.sources
+		} else if len(s.numbers) == 0 { // No stored message leads the plan to the hold, so the filter must name its source.
+			sources = []string{hold.Source}
+		}
+		scopes = addScope(scopes, hold.Queue, sources)
+	}
+	return scopes
+}
+
+// translate returns the filter for the messages of some scopes that a selection takes. There must be a scope.
+func (s *storeSearch) translate(scopes []placeScope, selection triage.Selection) failures.Filter {
+	words := queuesession.FilterAsOnBroker(selection)
+	if len(scopes) == 1 {
+		return storebackend.Join(scopes[0].filter(words), s.brokerFilter(), words)
+	}
+	var alternatives []string
+	for _, scope := range scopes {
+		alternatives = append(alternatives, "("+string(scope.filter(""))+")")
+	}
+	inAnyScope := failures.Filter(strings.Join(alternatives, " OR "))
+	return storebackend.Join(inAnyScope, s.trustedSources(words, scopes), s.brokerFilter(), words)
+}
+
+// filter selects the scope's messages. beside is as in [storebackend.Names].
+func (scope placeScope) filter(beside failures.Filter) failures.Filter {
+	return storebackend.Join(storebackend.Names(beside, "place", scope.places...), storebackend.Names(beside, "queue", scope.sources...))
+}
+
+// trustedSources names the sources of a replay in a part of their own. If only a message's headers name its queue, a
+// plan sends it there only if such a part names that queue too.
+func (s *storeSearch) trustedSources(beside failures.Filter, scopes []placeScope) failures.Filter {
+	if !s.request.namedSourcesOnly {
+		return ""
+	}
+	var sources []string
+	for _, scope := range scopes {
+		sources = append(sources, scope.sources...)
+	}
+	slices.Sort(sources)
+	return storebackend.Names(beside, "queue", slices.Compact(sources)...)
+}
+
+// brokerFilter names the command's broker, if the store has several.
+func (s *storeSearch) brokerFilter() failures.Filter {
+	return s.Broker.BrokerFilter(s.Broker.StoredPlace(s.drained[0].Queue))
+}
+
+// refuseExactNames refuses a typed filter to which the command's queues would be added as alternatives.
+func refuseExactNames(selection triage.Selection) error {
+	for _, part := range failures.Filter(selection.Filter.String()).Parts() {
+		part = strings.TrimLeft(part, "( \t\r\n")
+		if strings.HasPrefix(part, "queue:=") || strings.HasPrefix(part, "place:=") {
+			return cmdutil.Usagef("name queues either with := in the filter, or before it")
+		}
+	}
+	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -91,9 +92,9 @@ func (s *storeSearch) mayIncludeHeld() bool {
 	return s.request.action.IncludeHeld && !s.Broker.StoredMayBeFromOtherBroker
 }
 
-// decideOnHeld decides whether the plan with this filter takes held messages, and returns notes on those that it
-// leaves.
-func (s *storeSearch) decideOnHeld(ctx context.Context, planFilter failures.Filter) (notices queuesession.Notices) {
+// decideOnHeld decides whether the plan takes held messages, and returns notes on those that it leaves. namesHolds says
+// that its filter can select them, which a list of numbers cannot.
+func (s *storeSearch) decideOnHeld(ctx context.Context, namesHolds bool) (notices queuesession.Notices) {
 	if !s.mayIncludeHeld() {
 		s.request.action.IncludeHeld = false
 		return notesOnHeld(ctx, s.Session, &s.request.selector, s.request.heldVerb)
@@ -103,7 +104,6 @@ func (s *storeSearch) decideOnHeld(ctx context.Context, planFilter failures.Filt
 	if hasHeld && !serveSendsHeld {
 		notices.Warnf("a plan takes held messages only while a holdfast serve of this release runs")
 	}
-	namesHolds := planFilter.Has("place") // A list of numbers does not.
 	s.request.action.IncludeHeld = hasHeld && serveSendsHeld && namesHolds
 	left := s.otherHolds
 	if !s.request.action.IncludeHeld {
@@ -118,7 +118,7 @@ func (s *storeSearch) decideOnHeld(ctx context.Context, planFilter failures.Filt
 			s.Coverage.Incomplete = true
 		}
 		hold.Left += hold.Count // The messages that a plan could have taken stay too.
-		notices = append(notices, describeHeldLeft(s.Runtime, hold, &s.request.selector, "resume")...)
+		notices = append(notices, describeHeldLeft(s.Runtime, hold, &s.request.selector, s.request.heldVerb)...)
 	}
 	return notices
 }
@@ -139,10 +139,12 @@ func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesessi
 			continue
 		}
 		store.Notef("%s also has %s, which this plan does not take. They come back by themselves while a consumer runs", status.Queue, textfmt.Amount(status.Held, "held message"))
-		operands := textfmt.ShellOperands(status.Queue)
-		if req.heldVerb != "resume" {
-			operands = strings.Join(append(req.selector.Args(), "--from", holdQueueOf(ctx, store.Runtime, status.Queue)), " ")
+		where := textfmt.ShellOperands(status.Queue)
+		if !strings.HasPrefix(req.heldVerb, "resume") {
+			where = "--from " + holdQueueOf(ctx, store.Runtime, status.Queue)
 		}
+		limit := cmdutil.FlagArgs("limit", render.UnlessZero("", req.selector.Limit))
+		operands := strings.Join(slices.Concat(req.selector.Args(), limit, []string{where}), " ")
 		store.NoteObstacles([]queuestate.Obstacle{{Text: "  for those", Verb: req.heldVerb, Operands: operands}}, "")
 	}
 }

@@ -15,8 +15,8 @@ import (
 
 // The user types the same command whether the failed messages are on the broker or in a failure store. In the store,
 // only a plan can move them: a stored job with a filter, a reason and an audit trail. So replay, edit, discard and
-// export --remove first call preparePlan, which finds the stored messages that the command would have taken, and a
-// filter that selects exactly those. plan_decision.go then decides what happens.
+// export --remove first call preparePlan, which translates their words into a filter, and asks the store what that
+// selects. plan_decision.go then decides what happens.
 
 // preparedPlan is a plan that may run.
 type preparedPlan struct {
@@ -60,21 +60,24 @@ func preparePlan(ctx context.Context, session *queuesession.Session, request pla
 	if err := search.divideQueues(ctx, namesQueues); err != nil || len(search.drained) == 0 {
 		return nil, err
 	}
+	if err := search.selectStored(ctx); err != nil {
+		return nil, err
+	}
 	hasUnconfirmed, err := search.confirmOrigins(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := search.findNumbers(ctx); err != nil {
-		return nil, err
-	}
 	search.findHolds(ctx).Print(session.Runtime)
+	if !search.hasMatches() || search.isByNumbers() { // Otherwise the plan's preview warns.
+		storesession.WarnUnchecked(session.Runtime, search.unchecked)
+	}
 	if !search.hasMatches() && !namesQueues { // The search of all queues goes on at the broker.
 		return nil, nil
 	}
 
 	search.request.selector.TakeInexactNotices().Print(session.Runtime)
 	filter, advice := search.findFilter(ctx)
-	search.decideOnHeld(ctx, filter).Print(session.Runtime)
+	search.decideOnHeld(ctx, filter != "" && !search.isByNumbers()).Print(session.Runtime)
 	facts := planFacts{
 		hasMatches:     search.hasMatches(),
 		hasFilter:      filter != "",
@@ -104,10 +107,10 @@ func filterForConsole(ctx context.Context, session *queuesession.Session, select
 	}
 	named := &session.Queues.Named
 	search := &storeSearch{Session: session, request: planRequest{sources: named.Sources, selector: selector}, selection: selection}
-	if err := search.divideQueues(ctx, named.NamesQueues()); err != nil {
+	if err := search.divideQueues(ctx, named.NamesQueues()); err != nil || len(search.drained) == 0 {
 		return "", false, err
 	}
-	if err := search.findNumbers(ctx); err != nil || !search.hasMatches() {
+	if err := search.selectStored(ctx); err != nil || !search.hasMatches() {
 		return "", false, err
 	}
 	selected, advice := search.findFilter(ctx)

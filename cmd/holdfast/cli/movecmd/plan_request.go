@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -67,10 +68,11 @@ func (req planRequest) satisfiesAuditLog(r *cmdutil.Runtime) bool {
 
 // storeCommand returns a command that does the same with the stored messages of a filter.
 func (req planRequest) storeCommand(store *storesession.Session, selected failures.Filter) string {
+	limit := cmdutil.FlagArgs("limit", render.UnlessZero("", req.selector.Limit))
 	if req.exportFile != "" { // holdfast plan new would write no file.
-		return store.Command("export", selected, "--remove --file "+textfmt.ShellWord(req.exportFile), "--why REASON")
+		return store.Command("export", selected, append(limit, "--remove --file "+textfmt.ShellWord(req.exportFile), "--why REASON")...)
 	}
-	return store.PlanCommand(selected, req.planArgs...)
+	return store.PlanCommand(selected, append(limit, req.planArgs...)...)
 }
 
 // adviceToGiveWhy is the advice for a command that cannot run for lack of --why.

@@ -2,17 +2,20 @@ package movecmd
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// storeSearch finds the messages in a failure store that a command would have taken if they were still in their queues.
+// storeSearch has a failure store find the messages that a command would have taken if they were still in their queues.
 // [preparePlan] calls its methods in order, and each fills some fields.
 type storeSearch struct {
 	*queuesession.Session
@@ -22,8 +25,12 @@ type storeSearch struct {
 	drained  []triage.Place        // the command's queues that the store drains
 	onBroker []queuesession.Target // its other queues
 
-	numbers    []int64 // the store's numbers of the selected messages, ascending
-	hasUnnamed bool    // some of those are dead letters that name no queue
+	scopes    []placeScope     // of the drained queues
+	numbers   []int64          // of the selected stored messages, ascending, and within the limit
+	unchecked triage.Unchecked // the messages that the store could not judge
+
+	// onlyNumbersFit says that the store's filter selects other messages than the command means: see plan_scan.go.
+	onlyNumbersFit bool
 
 	plannedHolds   []contents.Hold // the hold queues whose failed messages a replay's plan would take
 	plannedHeldIDs []string        // the values of --id that name those messages
@@ -65,11 +72,111 @@ func (s *storeSearch) divideQueues(ctx context.Context, namesQueues bool) error 
 	return nil
 }
 
+// selectStored asks the store which of its messages the command takes.
+func (s *storeSearch) selectStored(ctx context.Context) error {
+	if err := refuseExactNames(s.selection); err != nil {
+		return err
+	}
+	for _, place := range s.drained { // The count warns of the messages that the store has not taken yet.
+		if _, err := s.Broker.Depth(ctx, place.Queue); err != nil {
+			return err
+		}
+	}
+	s.numbers = nil
+	s.onlyNumbersFit = false
+	if s.scopes = s.storedScopes(ctx); len(s.scopes) == 0 {
+		return nil
+	}
+	var err error
+	if s.numbers, s.unchecked, err = s.findNumbers(ctx, s.selection); err != nil {
+		return err
+	}
+	if err := s.scanIfNeeded(ctx); err != nil {
+		return err
+	}
+	err = s.countInexact(ctx)
+	s.numbers = s.numbers[:queuesession.CapAtLimit(len(s.numbers), s.request.selector.Limit)]
+	return err
+}
+
+// findNumbers returns all stored messages that the translated selection takes, as of the command's start.
+func (s *storeSearch) findNumbers(ctx context.Context, selection triage.Selection) ([]int64, triage.Unchecked, error) {
+	store := s.Broker.Store
+	const noLimit = 0
+	return store.FindNumbers(ctx, s.translate(s.scopes, selection).Pinned(store.Snapshot.At, store.Snapshot.Newest), noLimit)
+}
+
+// countInexact records how many messages a removal leaves only because it reads its flags strictly.
+func (s *storeSearch) countInexact(ctx context.Context) error {
+	loose := s.selection
+	loose.Exact = false
+	if s.selection.LeftOut == nil || queuesession.FilterAsOnBroker(loose) == queuesession.FilterAsOnBroker(s.selection) {
+		return nil
+	}
+	numbers, _, err := s.findNumbers(ctx, loose)
+	s.selection.LeftOut(s.drained[0].Queue, len(without(numbers, s.numbers)))
+	return err
+}
+
+// without returns the numbers of a that b lacks. b must be ascending.
+func without(a, b []int64) []int64 {
+	return slices.DeleteFunc(slices.Clone(a), func(n int64) bool {
+		_, isInB := slices.BinarySearch(b, n)
+		return isInB
+	})
+}
+
+// findFilter returns the filter of the plan, or "" if there can be no plan. advice is what to tell the user if the plan
+// does not run.
+func (s *storeSearch) findFilter(ctx context.Context) (selected failures.Filter, advice string) {
+	store := s.Broker.Store
+	messages := len(s.numbers)
+	switch {
+	case s.request.noPlanReason != "":
+		return "", s.request.noPlanReason
+	case !s.hasMatches():
+		return "", s.whyNothingFits(ctx)
+	case s.isByNumbers() && messages > storebackend.MaxNumbersInFilter:
+		return "", fmt.Sprintf("this selects %d messages by something that the store's filters do not see, such as a hidden value. "+
+			"Select them by something else, or take them with --limit %d at a time", messages, storebackend.MaxNumbersInFilter)
+	case s.isByNumbers():
+		selected = storebackend.Join(storebackend.NumberFilter(s.numbers...), s.trustedSources("", s.scopes))
+	default:
+		for _, hold := range s.plannedHolds {
+			messages += hold.Count
+		}
+		// Numbers rise, so the highest one shuts out the messages that fail later.
+		highest := slices.Max(append([]int64{0}, s.numbers...))
+		selected = s.translate(s.withHolds(), s.selection).Pinned(store.Snapshot.At, highest)
+	}
+	return selected, s.request.adviceToGiveWhy(store, selected, queuesession.CapAtLimit(messages, s.request.selector.Limit))
+}
+
+// isByNumbers reports whether the plan's filter lists the stored messages. After --id, that spares the plan a second
+// search. But numbers cannot select held messages, or the later failures of a plan that keeps trying.
+func (s *storeSearch) isByNumbers() bool {
+	needsMore := len(s.plannedHolds) > 0 || s.request.action.Schedule.KeepTrying
+	areFewIDs := len(s.selection.IDs) > 0 && len(s.numbers) <= storebackend.MaxNumbersInFilter
+	return len(s.numbers) > 0 && (s.onlyNumbersFit || (areFewIDs && !needsMore))
+}
+
+func (s *storeSearch) whyNothingFits(ctx context.Context) string {
+	if why := s.whyRetryingStays(ctx); why != "" {
+		return why
+	}
+	var places []string
+	for _, place := range s.drained {
+		places = append(places, s.Broker.StoredPlace(place.Queue).Queue)
+	}
+	all := storebackend.Join(storebackend.Names("", "place", places...), s.brokerFilter(), "state:all")
+	return "no failed message fits. To see what the store has: " + s.Broker.Store.Command("messages", all)
+}
+
 // confirmOrigins asks a person about the queues that only headers name, as [originClaims.confirm] does on a broker. A
-// plan trusts the queues that its filter names. So if the person confirms any, the request is limited to the confirmed
+// plan trusts the queues that its filter names. So if the person confirms any, the selection is limited to the confirmed
 // and the proven queues. hasUnconfirmed says that this leaves messages out.
 func (s *storeSearch) confirmOrigins(ctx context.Context) (hasUnconfirmed bool, err error) {
-	if !s.request.confirmsOrigins || !s.request.satisfiesAuditLog(s.Runtime) {
+	if !s.request.confirmsOrigins || !s.request.satisfiesAuditLog(s.Runtime) || len(s.numbers) == 0 {
 		return false, nil
 	}
 	var claims originClaims
@@ -98,14 +205,14 @@ func (s *storeSearch) confirmOrigins(ctx context.Context) (hasUnconfirmed bool, 
 	slices.Sort(seen)
 	s.request.sources = slices.DeleteFunc(slices.Compact(seen), func(source string) bool { return slices.Contains(untrusted, source) })
 	s.request.namedSourcesOnly = true
-	return len(untrusted) > 0, nil
+	return len(untrusted) > 0, s.selectStored(ctx)
 }
 
 // findSources returns the sources of the selected messages in a place, and adds those messages to claims. A message
 // whose source is unknown, or may be a delay queue, has the source "".
 func (s *storeSearch) findSources(ctx context.Context, place triage.Place, claims *originClaims) ([]string, error) {
 	sources := map[string]bool{}
-	_, err := triage.List(ctx, s.Broker, place, s.listOptions(), func(m *broker.Stored) error {
+	_, err := triage.List(ctx, s.Broker.Among(s.numbers), place, triage.ListOptions{}, func(m *broker.Stored) error {
 		claims.add(place.Queue, m)
 		source := triage.Source(m)
 		if triage.MayBeDelayed(m) {
@@ -115,48 +222,6 @@ func (s *storeSearch) findSources(ctx context.Context, place triage.Place, claim
 		return nil
 	})
 	return slices.Sorted(maps.Keys(sources)), err
-}
-
-func (s *storeSearch) listOptions() triage.ListOptions {
-	return triage.ListOptions{Select: s.selection, Limit: s.request.selector.Limit}
-}
-
-// findNumbers scans the stored places for the selected messages.
-func (s *storeSearch) findNumbers(ctx context.Context) error {
-	var numbers []int64
-	for _, place := range s.drained {
-		var unnamed []int64
-		outcome, err := triage.List(ctx, s.Broker, place, s.listOptions(), func(m *broker.Stored) error {
-			number := int64(m.Position) + 1 // A scan gives a stored message its number, minus one, as its position.
-			source := triage.Source(m)
-			if !s.request.namedSourcesOnly || slices.Contains(s.request.sources, source) {
-				numbers = append(numbers, number)
-			} else if source == "" {
-				unnamed = append(unnamed, number)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		if outcome.Refused > 0 { // Several messages have one --id. The plan would take the first, which may be the wrong one.
-			return ambiguousIDError("done", place.Queue)
-		}
-		if len(unnamed) > 0 && s.takesUnnamedFrom(ctx, place) {
-			s.hasUnnamed = true
-			numbers = append(numbers, unnamed...)
-		}
-	}
-	slices.Sort(numbers)
-	s.numbers = numbers[:queuesession.CapAtLimit(len(numbers), s.request.selector.Limit)]
-	return nil
-}
-
-// takesUnnamedFrom reports whether the dead letters in a place that name no queue belong to one of the named sources.
-func (s *storeSearch) takesUnnamedFrom(ctx context.Context, place triage.Place) bool {
-	return s.request.takesUnnamed && slices.ContainsFunc(s.request.sources, func(source string) bool {
-		return s.Queues.IsOwnDeadLetterQueue(ctx, place.Queue, source, broker.Depth{})
-	})
 }
 
 func (s *storeSearch) restFacts() restFacts {

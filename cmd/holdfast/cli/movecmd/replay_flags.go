@@ -161,6 +161,9 @@ func (f *replayFlags) detourArgs() (args []string) {
 	return args
 }
 
+// resumeVerb begins the command that is suggested for the held messages which the replay leaves.
+func (f *replayFlags) resumeVerb() string { return "resume" + render.UnlessZero(" --rate ", f.rate) }
+
 // planRequest describes the same replay for messages that are in a failure store.
 func (f *replayFlags) planRequest(sources []string) planRequest {
 	action := plancmd.Action{
@@ -178,7 +181,7 @@ func (f *replayFlags) planRequest(sources []string) planRequest {
 		confirmsOrigins:  f.mustConfirmOrigins(sources),
 		takesUnnamed:     true,
 		planArgs:         slices.Concat(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(action.Request), f.changes.Args()),
-		heldVerb:         "resume",
+		heldVerb:         f.resumeVerb(),
 		isStray:          isStrayInReplay,
 	}
 	if f.sendsToExchange() {

@@ -172,5 +172,5 @@ func (j *replayJob) recordUnsureHold(hold contents.Hold) {
 
 // noteHeldLeft says which messages stay in a hold queue, and how to resume them.
 func (j *replayJob) noteHeldLeft(hold contents.Hold) {
-	describeHeldLeft(j.Runtime, hold, &j.flags.selector, "resume").Print(j.Runtime)
+	describeHeldLeft(j.Runtime, hold, &j.flags.selector, j.flags.resumeVerb()).Print(j.Runtime)
 }

@@ -1,6 +1,7 @@
 package movecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -183,12 +184,11 @@ func (j *replayJob) confirm(ctx context.Context) error {
 	if j.sharesQuestionWithPlan() {
 		return j.planned.askAndStart(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
 	}
-	where := "their queues"
-	if to := j.destinations(); j.options.Route == triage.RouteOrigin {
+	where := cmp.Or(cmdutil.ListQueues(j.destinations()), "their queues")
+	if j.options.Route == triage.RouteOrigin {
 		where = "the exchanges they came from"
-	} else if len(to) == 1 {
-		where = to[0]
 	}
+	where += cmdutil.RatePhrase(j.options.Rate)
 	switch {
 	case isEstimate:
 		return j.Confirm(ctx, "Replay about %s to %s?", textfmt.Count(goal, "message"), where)

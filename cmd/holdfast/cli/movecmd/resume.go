@@ -134,7 +134,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, session *queuesession.
 	if err := checker.Expect(ctx, source, expected); err != nil {
 		return reporter.ensureJSONResult(err)
 	}
-	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(expected, "message")); err != nil {
+	if err := r.Confirm(ctx, "Resume %s of %s%s?", textfmt.Count(expected, "message"), source, cmdutil.RatePhrase(f.rate)); err != nil {
 		return err
 	}
 	var outcome triage.Outcome

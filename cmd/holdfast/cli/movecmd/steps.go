@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -133,4 +134,15 @@ func refusingLiveWork(session *queuesession.Session, config moves.Config) moves.
 	config.Describe = func(_ context.Context, queue string) queues.FailureQueue { return session.Queues.Describe(queue) }
 	config.Unrecorded = queuesession.LacksFailureRecord
 	return config
+}
+
+// affectedQueues names the failure queues in which messages were counted.
+func (s moveSteps) affectedQueues() string {
+	var names []string
+	for _, step := range s.steps {
+		if step.expected > 0 {
+			names = append(names, step.Queue)
+		}
+	}
+	return cmdutil.ListQueues(names)
 }

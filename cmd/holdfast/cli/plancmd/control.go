@@ -39,7 +39,7 @@ func (c *planCommands) start() *cobra.Command {
 		if err := v.warnBeforeStart(ctx, &options); err != nil {
 			return err
 		}
-		if err := v.Confirm(ctx, "Start %s (%s: %q)%s?", v.name(), v.Plan.Author, v.Plan.Why, conditions); err != nil {
+		if err := v.Confirm(ctx, "Start %s%s (%s: %q)%s?", v.name(), v.queuesPhrase(nil), v.Plan.Author, v.Plan.Why, cmdutil.RatePhrase(v.Plan.Rate)+conditions); err != nil {
 			return err
 		}
 		options.AcceptOverflow = v.confirmationAcceptsOverflow()

@@ -92,7 +92,8 @@ func (v *View) suggestAnotherReplay(items []failures.Item) {
 	}
 	// If the plan has an edit that can be changed, the way to send them again is holdfast plan edit instead.
 	if len(numbers) > 0 && v.Plan.Stage.Final() && !v.Plan.CanChangeEdit() {
-		v.Suggest("after a fix", v.ReplayCommand(storebackend.NumberFilter(numbers...), "--dry-run"))
+		flags := append(cmdutil.FlagArgs("rate", render.UnlessZero("", v.Plan.Rate)), "--dry-run")
+		v.Suggest("after a fix", v.ReplayCommand(storebackend.NumberFilter(numbers...), flags...))
 	}
 }
 

@@ -131,8 +131,14 @@ func MakePlan(ctx context.Context, session *storesession.Session, request failur
 	if plan.Total > 0 {
 		return v, nil
 	}
-	if err := v.show(ctx); err != nil {
-		return nil, err
+	areAllTaken := len(plan.Taken) > 0 && len(plan.Refused)+len(plan.Held.LeftOut) == 0
+	if !areAllTaken || v.JSON() { // Otherwise the error says all, and the empty plan would only distract from the other.
+		if err := v.show(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if areAllTaken {
+		return nil, takenError(session, plan.Taken)
 	}
 	return nil, cmdutil.Incomplete("nothing was planned: all messages that match are left out")
 }

@@ -3,6 +3,7 @@ package plancmd
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,9 @@ func (v *View) showShortPreview(details *storebackend.PlanDetails) error {
 		withCounts := severalTargets
 		v.printTargets(&out, withCounts)
 	}
+	if !willAsk {
+		v.printSources(&out)
+	}
 	printPlanExclusions(v.Session, &out, &plan.Preview)
 	printHeldLeftOut(v.Session, &out, &plan.Held)
 	out.Lines("edit", strings.Join(plan.Changes, "\n"))
@@ -56,16 +60,29 @@ func (v *View) question(s storebackend.Schedule, rest Rest) string {
 	if rest.IsEstimate {
 		messages = "about " + messages
 	}
-	isOtherQueue := func(queue string) bool { return queue != plan.Targets[0].Queue }
 	switch {
 	case plan.Kind == failures.Discard && plan.OnCopy:
-		return "Discard " + messages + " from the broker? This cannot be undone."
+		return "Discard " + messages + v.queuesPhrase(nil) + " from the broker? This cannot be undone."
 	case plan.Kind == failures.Discard:
-		return "Discard " + messages + "?"
-	case len(plan.Targets) == 1 && !slices.ContainsFunc(rest.Queues, isOtherQueue):
-		return fmt.Sprintf("Replay %s to %s%s?", messages, plan.Targets[0].Queue, schedulePhrase(s))
+		return "Discard " + messages + v.queuesPhrase(nil) + "?"
 	}
-	return fmt.Sprintf("Replay %s to their queues%s?", messages, schedulePhrase(s))
+	return "Replay " + messages + v.queuesPhrase(rest.Queues) + cmdutil.RatePhrase(plan.Rate) + schedulePhrase(s) + "?"
+}
+
+// queuesPhrase names each queue whose messages a discard drops, or else each to which the plan and the rest send.
+func (v *View) queuesPhrase(ofRest []string) string {
+	if v.Plan.Kind == failures.Discard {
+		return render.UnlessZero(" of ", v.sourcesText())
+	}
+	names := slices.Clone(ofRest)
+	for _, target := range v.Plan.Targets {
+		names = append(names, target.Queue)
+	}
+	return render.UnlessZero(" to ", cmdutil.ListQueues(names))
+}
+
+func (v *View) sourcesText() string {
+	return cmdutil.ListQueues(slices.Collect(maps.Keys(v.Plan.Sources)))
 }
 
 func printGroups(session *storesession.Session, counts map[string]int64, titles map[string]string) error {
@@ -89,8 +106,9 @@ func needsExamples(f failures.Filter) bool {
 	if err != nil {
 		return true
 	}
-	usesOnlyCoarseFields := root.Only("queue", "place", "broker", "team", "group", "reason", "upto")
-	return !usesOnlyCoarseFields
+	return root.Contains(func(c *filter.Node) bool {
+		return !c.Is("queue", "place", "broker", "team", "group", "reason", "upto") && !c.IsExact("group")
+	})
 }
 
 // printFirstBody prints the body of the first message that a replay will send. The store has masked it by its own
@@ -113,7 +131,7 @@ func printHeldLeftOut(session *storesession.Session, out *render.Details, held *
 		out.Field("left out", left.String())
 	}
 	if len(held.LeftOut) > 0 {
-		session.Notef("held messages come back by themselves while a consumer runs. To return them now: holdfast resume %s", render.Printable(textfmt.ShellOperands(held.LeftOut[0].Queue)))
+		session.Notef("held messages come back by themselves while a consumer runs. To return the whole hold now: holdfast resume %s", render.Printable(textfmt.ShellOperands(held.LeftOut[0].Queue)))
 	}
 }
 

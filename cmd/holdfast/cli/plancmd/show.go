@@ -120,6 +120,14 @@ func (v *View) printGroupsAndTargets(out *render.Details, titles map[string]stri
 	}
 	const withCounts = true
 	v.printTargets(out, withCounts)
+	v.printSources(out)
+}
+
+// printSources prints the queues whose messages a discard drops. Other plans have targets instead.
+func (v *View) printSources(out *render.Details) {
+	if v.Plan.Kind == failures.Discard {
+		out.Field("queues", v.sourcesText())
+	}
 }
 
 // printTargets prints the queues to which the plan sends. withCounts adds how many messages each gets.
@@ -174,11 +182,7 @@ func printPlanExclusions(session *storesession.Session, out *render.Details, pre
 		out.Field("left out", textfmt.Number(preview.Refused[why])+" refused: "+cmdutil.RefusalsInFlagTerms(why))
 	}
 	for _, otherPlan := range textfmt.LargestFirst(preview.Taken) {
-		remark := advice.FindOtherPlan(&session.Snapshot.Status, otherPlan).WhyNotToCancel(preview.Taken[otherPlan])
-		if remark == "" {
-			remark = "cancel that one to free them for a new plan"
-		}
-		out.Field("left out", fmt.Sprintf("%s in plan %d; %s", textfmt.Number(preview.Taken[otherPlan]), otherPlan, remark))
+		out.Field("left out", describeTaken(session, otherPlan, preview.Taken[otherPlan]))
 	}
 	if preview.Beyond > 0 {
 		out.Field("left out", textfmt.Number(preview.Beyond)+" beyond the limit")
@@ -200,4 +204,27 @@ func writeEditedBody(ctx context.Context, v *View) error {
 		v.Warnf("the console has left hidden values out of this body")
 	}
 	return v.WriteBody(body)
+}
+
+// describeTaken says that another plan has n of the matching messages, and how to see that plan or to free them.
+func describeTaken(session *storesession.Session, id, n int64) string {
+	other := advice.FindOtherPlan(&session.Snapshot.Status, id)
+	text := fmt.Sprintf("%s in plan %d; ", textfmt.Number(n), id)
+	cancel := session.Command(fmt.Sprint("plan cancel ", id), "")
+	switch {
+	case other.IsReplaying:
+		return text + other.WhyNotToCancel(n) + ": " + session.Command(fmt.Sprint("plan show ", id), "") + ". To stop it and free the rest: " + cancel
+	case other.IsVisible:
+		return text + "cancel that one to free them for a new plan: " + cancel
+	}
+	return text + other.WhyNotToCancel(n)
+}
+
+// takenError is the error of a command that has planned nothing, because other plans have all its messages.
+func takenError(session *storesession.Session, taken map[int64]int64) error {
+	lines := []string{"nothing was planned: a message can be in only one open plan"}
+	for _, id := range textfmt.LargestFirst(taken) {
+		lines = append(lines, describeTaken(session, id, taken[id]))
+	}
+	return cmdutil.Incomplete(strings.Join(lines, "\n"))
 }

@@ -35,12 +35,6 @@ type Broker struct {
 	// often has the same names as production, so they must not be moved on that evidence.
 	StoredMayBeFromOtherBroker bool
 
-	// HasMaskedValues says that the store is read through a console, which has left hidden values out of a message.
-	HasMaskedValues bool
-
-	// OldSpellings maps the origin in stored messages to the driver's name for the same queue, where they differ.
-	OldSpellings map[string]string
-
 	runtime  *cmdutil.Runtime
 	flags    *Flags
 	coverage *Coverage
@@ -49,13 +43,14 @@ type Broker struct {
 	countedInStore    map[string]bool            // the queues of which the user was told that the store has them
 	searchesAllQueues bool                       // the user has named no queue: see [FailureQueues.Discover]
 	hasReopenedStore  bool
+	hasWarnedOfMasks  bool
 	readAhead         contents.ReadAhead
 }
 
 func newBroker(r *cmdutil.Runtime, flags *Flags, coverage *Coverage) *Broker {
 	return &Broker{
 		runtime: r, flags: flags, coverage: coverage,
-		located: map[string]*failures.Place{}, countedInStore: map[string]bool{}, OldSpellings: map[string]string{},
+		located: map[string]*failures.Place{}, countedInStore: map[string]bool{},
 	}
 }
 
@@ -107,6 +102,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 			b.Store.WarnIfIncomplete()
 		}
 		b.countedInStore[queue] = true
+		b.coverage.readOf(queue).isStored = true
 		b.recordStored(place, stored, onBroker.Messages).Print(b.runtime)
 	}
 	depth := broker.Depth{Messages: int(stored)}
@@ -165,6 +161,12 @@ var ErrStopScan = errors.New("enough messages")
 // minus one, as its position.
 func (b *Broker) Sift(
 	ctx context.Context, queue string, options broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (broker.Sifted, error) {
+	return b.siftAmong(ctx, queue, nil, options, pick)
+}
+
+func (b *Broker) siftAmong(
+	ctx context.Context, queue string, only []int64, options broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {
 	place, err := b.Locate(ctx, queue)
 	if err != nil {
@@ -173,13 +175,12 @@ func (b *Broker) Sift(
 	if place == nil {
 		return b.readAhead.Sift(ctx, b.Broker, queue, options, pick)
 	}
-	err = b.Store.Payloads.Scan(ctx, place, func(number int64, m *broker.Stored) error {
-		if m.Queue != place.Queue && m.Queue != "" { // The scan uses a filter, in which a * in the name matches other queues.
-			return nil
-		}
-		b.respellOrigin(ctx, m)
+	err = b.Store.Payloads.Scan(ctx, place, only, func(number int64, m *broker.Stored) error {
+		m.Message.Origin.Queue = broker.QueueName(ctx, b.Broker, m.Message.Origin.Queue) // as the command spells it
 		m.Position = int(number) - 1
-		b.warnIfMasked(m)
+		if storebackend.IsMasked(m) {
+			b.WarnOfMasks()
+		}
 		sum.Seen++
 		sum.Kept++
 		action, err := pick(ctx, m)
@@ -202,18 +203,25 @@ func (b *Broker) Sift(
 	return sum, err
 }
 
-// respellOrigin gives a stored message the driver's name for its origin, so that it matches the names of the command.
-func (b *Broker) respellOrigin(ctx context.Context, m *broker.Stored) {
-	storedName := m.Message.Origin.Queue
-	if current := broker.QueueName(ctx, b.Broker, storedName); current != storedName {
-		m.Message.Origin.Queue = current
-		b.OldSpellings[storedName] = current
-	}
+// Among returns a view whose scans show only the stored messages with these numbers, which must be ascending. nil means
+// all.
+func (b *Broker) Among(numbers []int64) broker.Sifter { return storedSubset{b, numbers} }
+
+type storedSubset struct {
+	*Broker
+	numbers []int64
 }
 
-func (b *Broker) warnIfMasked(m *broker.Stored) {
-	if storebackend.IsMasked(m) && !b.HasMaskedValues {
-		b.HasMaskedValues = true
+func (s storedSubset) Sift(
+	ctx context.Context, queue string, options broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (broker.Sifted, error) {
+	return s.siftAmong(ctx, queue, s.numbers, options, pick)
+}
+
+// WarnOfMasks says, once, that a console keeps hidden values from the command.
+func (b *Broker) WarnOfMasks() {
+	if !b.hasWarnedOfMasks {
+		b.hasWarnedOfMasks = true
 		b.runtime.Warnf("the console hides some values of these messages, and a filter does not see those")
 	}
 }

@@ -57,6 +57,14 @@ func (b *Broker) checkDrained(ctx context.Context, queue string) (isDrained bool
 // StoredPlace returns the store's record of a queue that [Broker.Locate] or a count has found there, and otherwise nil.
 func (b *Broker) StoredPlace(queue string) *failures.Place { return b.located[queue] }
 
+// BrokerFilter selects the stored messages from the broker of place. It is empty if the store has no other broker.
+func (b *Broker) BrokerFilter(place *failures.Place) failures.Filter {
+	if slices.ContainsFunc(b.Store.Snapshot.Places, func(p failures.Place) bool { return p.Broker != place.Broker }) {
+		return storebackend.Names("", "broker", place.Broker)
+	}
+	return ""
+}
+
 // Locate returns the store's record of a queue, or nil if the broker has its messages. It fails if they are in a store
 // that cannot be read.
 func (b *Broker) Locate(ctx context.Context, queue string) (*failures.Place, error) {

@@ -46,8 +46,8 @@ func (f *Flags) AddFilterOperands(cmd *cobra.Command) {
 // If the command is to work on the store alone, it returns the selection there, and otherwise the names of the queues.
 func (s *Selector) ChooseStore(ctx context.Context, r *cmdutil.Runtime, flags *Flags, operands []string) (inStore *StoreSelection, queues []string, err error) {
 	hasFilterFlag := len(s.filters) > 0
-	if !hasFilterFlag && lookLikeSelection(operands) && allAreQueues(ctx, r, operands) {
-		return nil, operands, nil // An existing queue wins over a filter or a number that is spelled the same.
+	if s.NamesOnlyQueues(ctx, r, operands) {
+		return nil, operands, nil
 	}
 	queues, err = s.SplitOperands(operands)
 	if err != nil {
@@ -104,6 +104,12 @@ func (s *Selector) openStoreSelection(ctx context.Context, r *cmdutil.Runtime, f
 	warningsOnMissingNumbers(ctx, store, selected, numbers).Print(r)
 	notesOnExcludedTopicLists(store, selected).Print(r)
 	return &StoreSelection{store, selected}, nil
+}
+
+// NamesOnlyQueues reports whether operands that read as a filter or as numbers are all queues of the broker. An
+// existing queue wins over a selection that is spelled the same.
+func (s *Selector) NamesOnlyQueues(ctx context.Context, r *cmdutil.Runtime, operands []string) bool {
+	return len(s.filters) == 0 && lookLikeSelection(operands) && allAreQueues(ctx, r, operands)
 }
 
 // lookLikeSelection reports whether some operand reads as a filter, or as the number of a stored message.

@@ -37,6 +37,7 @@ type queueRead struct {
 	hidden    int  // messages that the depth leaves out, and that no scan can reach
 	isDelayed bool // the broker delays redeliveries, so it may be what hides them
 
+	isStored           bool // a failure store has its messages
 	hasWarnedOfReaders bool
 	wasBrowsed         bool // it is a hold queue, and [Reader.BrowseEach] has read it
 }
@@ -156,6 +157,9 @@ func (c *Coverage) HiddenIn(q ListedQueue) SkippedQueue {
 // comes once for each queue.
 func (c *Coverage) RecordOtherReaders(queue string, signs int) (notices Notices) {
 	read := c.readOf(queue)
+	if read.isStored { // A message that the scan has missed was closed by a plan meanwhile.
+		signs = 0
+	}
 	if read.hasWarnedOfReaders || signs+read.hidden == 0 {
 		return nil
 	}

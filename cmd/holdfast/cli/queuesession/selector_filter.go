@@ -31,7 +31,7 @@ func (s *Selector) SplitOperands(operands []string) (queues []string, err error)
 	}
 	// Two conditions on one of these fields mean either, so joining the flag to the filter would select more, not less.
 	repeatsReason := len(s.reasons) > 0 && text.Has("reason")
-	repeatsGroup := len(s.groups) > 0 && text.Has("group")
+	repeatsGroup := len(s.groups) > 0 && (text.Has("group") || strings.Contains(string(text), "group:="))
 	if repeatsReason || repeatsGroup {
 		return nil, cmdutil.Usagef("name groups and reasons either in the filter or with flags")
 	}
@@ -73,25 +73,58 @@ func (s *Selector) storeFilter(numbers []int64) (failures.Filter, error) {
 	return failures.Filter(strings.Join(parts, " ")), err
 }
 
-// FilterOf writes the filter that selects what the flags of a selection do.
+// FilterOf writes the filter for which the flags of a selection are shorthand.
 func FilterOf(s triage.Selection) failures.Filter {
-	parts := []string{
+	return joinParts(
 		alternatives(filter.Part, "reason", s.Reasons...),
 		alternatives(filter.Part, "group", s.Groups...),
-		alternatives(filter.Glob, "key", s.Keys...),
 		alternatives(filter.Part, "id", s.IDs...),
 		alternatives(filter.Part, "replay", s.ReplayIDs...),
-		alternatives(filter.Part, "error", s.Error),
 		alternatives(filter.Part, "before", render.UnlessZero("", s.OlderThan)),
 		alternatives(filter.Part, "since", render.UnlessZero("", s.NewerThan)),
+		valueParts(s, filter.Part, filter.Glob),
+		s.Filter.String(),
+	)
+}
+
+// FilterAsOnBroker writes the filter by which a store takes no more than s would take from a queue. [FilterOf] can
+// take more there: a store follows joined groups, and dates a message by its arrival if nothing else does.
+func FilterAsOnBroker(s triage.Selection) failures.Filter {
+	values := valueParts(s, filter.Part, filter.Glob)
+	if s.Exact {
+		values = valueParts(s, filter.ExactPart, filter.ExactGlob)
 	}
+	idOrNumber := func(field, id string) string {
+		if IsPosition(id) { // In the store, #7 is message number 7.
+			return filter.Part("number", id[1:])
+		}
+		return filter.ExactPart(field, id)
+	}
+	return joinParts(
+		alternatives(filter.Part, "reason", s.Reasons...),
+		alternatives(filter.ExactPart, "group", s.Groups...),
+		alternatives(idOrNumber, "id", s.IDs...),
+		alternatives(filter.ExactPart, "replay", s.ReplayIDs...),
+		alternatives(filter.ExactPart, "before", render.UnlessZero("", s.OlderThan)),
+		alternatives(filter.ExactPart, "since", render.UnlessZero("", s.NewerThan)),
+		values,
+		filter.MakeExact(s.Filter.String(), "group", "since", "before"),
+	)
+}
+
+// valueParts writes the flags that a removal reads more strictly than other commands do.
+func valueParts(s triage.Selection, text, glob func(field, value string) string) string {
+	parts := []string{alternatives(glob, "key", s.Keys...), alternatives(text, "error", s.Error)}
 	for _, c := range s.Headers {
-		parts = append(parts, filter.Glob("header."+c.Path, c.Value.String()))
+		parts = append(parts, glob("header."+c.Path, c.Value.String()))
 	}
 	for _, c := range s.Fields {
-		parts = append(parts, filter.Glob("body."+c.Path, c.Value.String()))
+		parts = append(parts, glob("body."+c.Path, c.Value.String()))
 	}
-	parts = append(parts, s.Filter.String())
+	return string(joinParts(parts...))
+}
+
+func joinParts(parts ...string) failures.Filter {
 	parts = slices.DeleteFunc(parts, func(part string) bool { return part == "" })
 	return failures.Filter(strings.Join(parts, " ")) // A space means AND.
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // FilterFromArgs joins the operands of a command into one filter.
@@ -22,7 +23,33 @@ func NumberFilter(numbers ...int64) failures.Filter {
 
 // QueueFilter selects the messages that the store took from one parked or dead-letter queue.
 func QueueFilter(p *failures.Place) failures.Filter {
-	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
+	return Join(Names("", "broker", p.Broker), Names("", "place", p.Queue))
+}
+
+// Names selects the messages whose queue, place or broker is one of these very names. The result can be joined to the
+// filter beside. It has := where a plain condition would select more: if a name has a wildcard, or if it would become
+// an alternative to a part of beside.
+func Names(beside failures.Filter, field string, names ...string) failures.Filter {
+	write := filter.Part
+	if beside.Has(field) || strings.ContainsAny(strings.Join(names, ""), "*?") {
+		write = filter.ExactPart
+	}
+	var parts []string
+	for _, name := range names {
+		parts = append(parts, write(field, name))
+	}
+	return FilterFromArgs(parts)
+}
+
+// Join returns the filter that has the parts of all.
+func Join(all ...failures.Filter) failures.Filter {
+	var parts []string
+	for _, f := range all {
+		if f != "" {
+			parts = append(parts, string(f))
+		}
+	}
+	return FilterFromArgs(parts)
 }
 
 // AndAnyOf narrows f to the messages whose field has one of the values, and ignores empty values. It works for the

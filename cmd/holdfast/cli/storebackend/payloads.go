@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
@@ -15,9 +16,10 @@ import (
 
 // Payloads reads whole messages, with their headers and bodies.
 type Payloads interface {
-	// Scan visits the failed messages that the store has taken from the queue p, the oldest first. A console leaves out
-	// their hidden values: see [IsMasked].
-	Scan(ctx context.Context, p *failures.Place, visit func(number int64, m *broker.Stored) error) error
+	// Scan visits the failed messages that the store has taken from the queue p, the oldest first. Unless only is nil,
+	// it visits just those with these numbers, which must be ascending. A console leaves out their hidden values: see
+	// [IsMasked].
+	Scan(ctx context.Context, p *failures.Place, only []int64, visit func(number int64, m *broker.Stored) error) error
 
 	// Original returns a message with its hidden values. For an edited copy that has failed, it returns the unedited
 	// message. A console reveals hidden values only if why gives a reason, which it writes to the audit log.
@@ -36,8 +38,16 @@ type localPayloads struct {
 	hiding   func() *cmdutil.Hiding
 }
 
-func (l localPayloads) Scan(ctx context.Context, p *failures.Place, visit func(int64, *broker.Stored) error) error {
-	return l.messages.Each(ctx, QueueFilter(p), visit)
+func (l localPayloads) Scan(ctx context.Context, p *failures.Place, only []int64, visit func(int64, *broker.Stored) error) error {
+	if only == nil {
+		return l.messages.Each(ctx, QueueFilter(p), visit)
+	}
+	for batch := range slices.Chunk(only, MaxNumbersInFilter) {
+		if err := l.messages.Each(ctx, Join(QueueFilter(p), NumberFilter(batch...)), visit); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (l localPayloads) Original(ctx context.Context, number int64, _ string) (*broker.Stored, error) {
@@ -60,7 +70,7 @@ func (l localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, 
 
 type remotePayloads struct{ api *consoleapi.Client }
 
-func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, visit func(int64, *broker.Stored) error) error {
+func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, only []int64, visit func(int64, *broker.Stored) error) error {
 	// The route "drained" streams the messages that the store has taken from a queue, and then a line with End set.
 	stream, err := r.api.Stream(ctx, "drained", params("broker", p.Broker, "queue", p.Queue))
 	if err != nil {
@@ -74,6 +84,9 @@ func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, visit func(
 		}
 		if line.End {
 			return nil
+		}
+		if _, isWanted := slices.BinarySearch(only, line.Number); only != nil && !isWanted {
+			continue
 		}
 		m, err := readTransfer(line)
 		if err == nil {

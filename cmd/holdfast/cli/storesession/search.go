@@ -3,7 +3,6 @@ package storesession
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,13 +17,19 @@ import (
 // It also returns, and warns of, the count of messages that the filter could not check, such as those whose body cannot
 // be decoded.
 func (s *Session) SelectNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
+	numbers, notChecked, err := s.FindNumbers(ctx, f, limit)
+	WarnUnchecked(s.Runtime, notChecked)
+	return numbers, notChecked, err
+}
+
+// FindNumbers is [Session.SelectNumbers] without the warning. Unlike a count, it has no time limit, so an empty result
+// means that nothing matches.
+func (s *Session) FindNumbers(ctx context.Context, f failures.Filter, limit int) ([]int64, triage.Unchecked, error) {
 	ctx, collected := unchecked.Collect(ctx) // the search reports such messages through the context
 	ctx, clearProgress := s.ShowSearch(ctx)
 	numbers, err := s.Messages.Numbers(ctx, f, limit)
 	clearProgress()
-	notChecked := triage.Unchecked(collected.Count())
-	WarnUnchecked(s.Runtime, notChecked)
-	return numbers, notChecked, err
+	return numbers, triage.Unchecked(collected.Count()), err
 }
 
 // withUnchecked adds to a JSON result the messages that a filter could not check, if there are any.
@@ -33,14 +38,6 @@ func withUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
 		result["unchecked"] = u
 	}
 	return result
-}
-
-// SelectsExactly reports whether f matches just these messages. numbers must be ascending.
-func (s *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
-	var found []int64
-	err := storebackend.EachSummary(ctx, s.Messages, f, func(m failures.Summary) { found = append(found, m.Number) })
-	slices.Reverse(found) // they came newest first
-	return err == nil && slices.Equal(found, numbers)
 }
 
 // FilterHelp explains filters in the help of a command.

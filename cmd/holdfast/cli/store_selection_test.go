@@ -79,10 +79,9 @@ func TestStoreSelection_is_no_wider_than_on_a_broker(t *testing.T) {
 
 func TestStoreSelection_keeps_to_the_named_queues(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
-		for _, source := range []string{"a/audit", "*/audit", "b"} {
+		for i, source := range []string{"a/audit", "*/audit", "b"} {
 			o.DeclareQueue(source)
-			death := map[string]any{"queue": source, "reason": "rejected", "count": int64(1), "exchange": "", "routing-keys": []any{source}}
-			o.must(o.Publish(t.Context(), broker.Target{Queue: "orders.dlq"}, &broker.Message{Headers: map[string]any{"x-death": []any{death}}}))
+			o.park("orders.dlq", fmt.Sprint("letter-", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = source })
 		}
 		o.storeQueue("orders.dlq")
 		o.storeFailures("elsewhere")
@@ -170,6 +169,7 @@ func TestQuestions_name_each_queue_and_the_rate(t *testing.T) {
 		ask("plan start 1", `Start plan 1, discard of 1 message of bills (anna: "x")?`)
 		o.runLine("plan cancel 1", cmdutil.ExitOK)
 		ask("discard error:bank --why x", "Discard 2 messages of bills, orders?")
+		ask("discard error:bank --why x --limit 1", "Discard 1 message of bills?")
 		ask("replay error:bank --why x --rate 20", "Replay 2 messages to bills, orders, at most 20 a second?")
 	})
 }

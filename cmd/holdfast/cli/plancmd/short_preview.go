@@ -82,7 +82,14 @@ func (v *View) queuesPhrase(ofRest []string) string {
 }
 
 func (v *View) sourcesText() string {
-	return cmdutil.ListQueues(slices.Collect(maps.Keys(v.Plan.Sources)))
+	var names []string
+	for _, q := range v.Plan.Queues {
+		names = append(names, q.Name())
+	}
+	if len(names) == 0 && v.Plan.Total > 0 { // A plan of release 0.0.9 has only the queues of all that matched.
+		names = slices.Collect(maps.Keys(v.Plan.Sources))
+	}
+	return cmdutil.ListQueues(names)
 }
 
 func printGroups(session *storesession.Session, counts map[string]int64, titles map[string]string) error {

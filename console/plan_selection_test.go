@@ -146,3 +146,11 @@ func TestAnotherPersonsReplayNeverStandsInForASmallerOne(t *testing.T) {
 		})
 	}
 }
+
+func TestAnotherPlanFromAPlansPageKeepsItsRate(t *testing.T) {
+	s := newGroupSite(t, 1)
+	s.send("plans", url.Values{"kind": {"replay"}, "q": {"queue:orders"}, "rate": {"2.5"}, "why": {"fixed"}})
+	s.failMore(1, 1, broker.ReasonExhausted, "no rate")
+	link := regexp.MustCompile(`href="[./]*([^"]+)">Plan another`).FindStringSubmatch(s.await("plans/1", "Plan another"))
+	s.open(link[1], nil, `id="options" open`, `name="rate" value="2.5"`)
+}

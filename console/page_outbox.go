@@ -28,8 +28,9 @@ type outboxPage struct {
 	Failed      int64           `json:"failed"`
 	Expired     int64           `json:"expired"`
 	Groups      []outboxGroup   `json:"groups"`
-	Rows        []outboxRow     `json:"rows"`   // the oldest failed rows that have not expired
-	Relays      []string        `json:"relays"` // the names of the relays that run
+	Rows        []outboxRow     `json:"rows"`    // the oldest failed rows that have not expired
+	Waiting     []waitingRow    `json:"waiting"` // the oldest rows that are neither published nor failed
+	Relays      []string        `json:"relays"`  // the names of the relays that run
 	Warnings    []string        `json:"warnings,omitempty"`
 	SetAside    []setAsideGroup `json:"set_aside"`
 
@@ -49,9 +50,19 @@ type outboxRow struct {
 	ID          string    `json:"id"`
 	Type        string    `json:"type"`
 	Destination string    `json:"destination"`
+	Keys        []string  `json:"keys"`
 	Error       string    `json:"error"`
 	FailedAt    time.Time `json:"failed_at"`
 	MaybeSent   bool      `json:"maybe_sent,omitempty"`
+}
+
+type waitingRow struct {
+	ID          string    `json:"id"`
+	Type        string    `json:"type"`
+	Destination string    `json:"destination"`
+	Keys        []string  `json:"keys"`
+	CreatedAt   time.Time `json:"created_at"`
+	Reason      string    `json:"reason"`
 }
 
 type setAsideGroup struct {
@@ -75,6 +86,9 @@ func showOutbox(rc *requestContext) (page outboxPage, err error) {
 	}
 	page = outboxPage{There: true, MayOperate: rc.storeFor(Operator).Whole()}
 	page.addStatus(status, time.Now())
+	if err := page.addWaitingRows(rc.ctx, rc.Outbox, status, time.Now()); err != nil {
+		return page, err
+	}
 	err = page.addRows(rc.ctx, rc.Outbox)
 	return page, err
 }
@@ -93,9 +107,9 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 			page.Expired += int64(g.Count)
 		}
 		if g.Holding > 0 { // failed rows that hold back later rows with their ordering key
-			page.Warnings = append(page.Warnings, fmt.Sprintf("in destination %q, the rows behind %s wait until you publish the failed ones again. "+
+			page.Warnings = append(page.Warnings, fmt.Sprintf("in %s, the rows behind %s wait until you publish the failed ones again. "+
 				"To give up their order instead: holdfast outbox release",
-				g.Destination, textfmt.Amount(int64(g.Holding), "failed row")))
+				destinationName(g.Destination), textfmt.Amount(int64(g.Holding), "failed row")))
 		}
 	}
 	for _, relay := range status.Relays {
@@ -107,7 +121,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 		page.Warnings = append(page.Warnings, "no relay runs, so nothing is published: start holdfast relay")
 	}
 	for _, w := range status.Waiting(now) {
-		page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is %s, and holds up %s", w.Destination, w.State, textfmt.Count(w.Rows, "row")))
+		page.Warnings = append(page.Warnings, fmt.Sprintf("%s is %s, and holds up %s", destinationName(w.Destination), w.State, textfmt.Count(w.Rows, "row")))
 	}
 	for _, b := range status.Blockers { // open transactions that have touched the outbox
 		if b.Age > time.Minute {
@@ -116,10 +130,67 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 	}
 }
 
+func destinationName(name string) string {
+	if name == "" {
+		return "the default destination"
+	}
+	return fmt.Sprintf("destination %q", name)
+}
+
+// maxOutboxRows is the length of each list on the page.
+const maxOutboxRows = 50
+
+// addWaitingRows adds the oldest rows of each group that has not failed. The groups share the list, so that the backlog
+// of one destination does not hide the one stuck row of another.
+func (page *outboxPage) addWaitingRows(ctx context.Context, db Outbox, status store.Status, now time.Time) error {
+	groups := slices.DeleteFunc(slices.Clone(page.Groups), func(g outboxGroup) bool { return g.State == store.Failed })
+	slices.SortStableFunc(groups, func(a, b outboxGroup) int { return a.Oldest.Compare(b.Oldest) })
+	groups = groups[:min(len(groups), maxOutboxRows)]
+	var rows []store.Row
+	for _, g := range groups {
+		some, err := db.List(ctx, store.Filter{
+			State: g.State, Class: g.Class, Destination: g.Destination, NoDestination: g.Destination == "", Limit: maxOutboxRows / len(groups),
+		})
+		if err != nil {
+			return err
+		}
+		rows = append(rows, some...)
+	}
+	slices.SortFunc(rows, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
+	// A filter without a class also selects the rows of the groups that have one.
+	for _, r := range slices.CompactFunc(rows, func(a, b store.Row) bool { return a.ID == b.ID }) {
+		page.Waiting = append(page.Waiting, waitingRow{r.ID, r.Type, r.Destination, r.Keys, r.CreatedAt, page.whyRowWaits(&r, status, now)})
+	}
+	return nil
+}
+
+func (page *outboxPage) whyRowWaits(r *store.Row, status store.Status, now time.Time) string {
+	switch {
+	case r.State == store.Publishing:
+		return "the relay " + r.Relay + " has taken it, and has yet to record the broker's answer"
+	case r.NotBefore.After(now):
+		return "it is scheduled, and due in " + advice.FormatDuration(r.NotBefore.Sub(now))
+	case r.Error != "" && len(page.Relays) == 0:
+		return "no relay runs. The last try: " + r.Error
+	case r.Error != "":
+		return r.Error
+	case len(page.Relays) == 0:
+		return "no relay runs"
+	}
+	for _, w := range status.Waiting(now) {
+		if w.Destination == r.Destination && !store.Class(w.State).AffectsOnlySome() {
+			return destinationName(w.Destination) + " is " + w.State
+		}
+	}
+	if r.OrderingKey != "" {
+		return "it waits for a relay, or for an earlier row of the ordering key " + r.OrderingKey
+	}
+	return "no relay has taken it yet"
+}
+
 // addRows adds the oldest failed rows, and the messages that are set aside. It leaves out expired rows. They would only
 // fail again, and they stay for good, so they would keep newer rows off the page.
 func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
-	const maxRows = 50
 	var rows []store.Row
 	// A filter cannot exclude a class of failure, so each class other than ClassExpired is listed once. ClassNone is
 	// skipped too, because in a filter it means all classes.
@@ -129,7 +200,7 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 		if g.State != store.Failed || isExcluded || isListed[g.Class] {
 			continue
 		}
-		some, err := db.List(ctx, store.Filter{State: store.Failed, Class: g.Class, Limit: maxRows})
+		some, err := db.List(ctx, store.Filter{State: store.Failed, Class: g.Class, Limit: maxOutboxRows})
 		if err != nil {
 			return err
 		}
@@ -137,9 +208,9 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 		isListed[g.Class] = true
 	}
 	slices.SortFunc(rows, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
-	for i := range min(len(rows), maxRows) {
+	for i := range min(len(rows), maxOutboxRows) {
 		r := &rows[i]
-		page.Rows = append(page.Rows, outboxRow{r.ID, r.Type, r.Destination, r.Error, r.ErrorAt, r.MaybeSent()})
+		page.Rows = append(page.Rows, outboxRow{r.ID, r.Type, r.Destination, r.Keys, r.Error, r.ErrorAt, r.MaybeSent()})
 	}
 	asides, err := db.AsideReasons(ctx)
 	for _, g := range asides {

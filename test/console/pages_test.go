@@ -629,3 +629,37 @@ func TestACopyThatWasNotSentHasNotFailedAgain(t *testing.T) {
 	testenv.Eventually(t, time.Minute, "the plan stops", func() bool { return strings.Contains(ada.do("GET plans/1").body, "has stopped by itself") })
 	ada.want(http.StatusOK, "GET plans/1", "1 of 1 could not be sent: ", "!1 of 1 failed again")
 }
+
+// A row for a missing destination never fails, and an unrouted one only after hours.
+func TestTheOutboxListsTheRowsThatWait(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t, envConfig{access: team})
+	must(t, w.db.Migrate(t.Context()))
+	raw, err := sql.Open("sqlite", w.file+"?_txlock=immediate&_pragma=busy_timeout(10000)")
+	must(t, err)
+	defer raw.Close()
+	own, err := raw.Begin()
+	must(t, err)
+	var rows []store.Entry
+	add := func(e store.Entry) {
+		e.ID, e.Payload = fmt.Sprintf("0198c7d2-5f0e-7b7a-9f0a-%012d", len(rows)), []byte("{}")
+		rows = append(rows, e)
+	}
+	for range 60 { // must not take the place of the others
+		add(store.Entry{Destination: "mail", Keys: []string{"mail.sent"}, Type: "MailSent"})
+	}
+	add(store.Entry{Destination: "shop", Keys: []string{"order.placed"}, Type: "OrderPlaced"})
+	add(store.Entry{Keys: []string{"reminders"}, Type: "Reminder", NotBefore: time.Now().Add(48 * time.Hour)})
+	must(t, sqlite.Layout{}.Tx(own).AddOutbox(t.Context(), rows))
+	_, err = own.Exec(`UPDATE holdfast_outbox SET class = 'unrouted', error = 'no queue takes this key' WHERE destination = 'shop'`)
+	must(t, errors.Join(err, own.Commit()))
+
+	rita := w.as("rita")
+	rita.want(http.StatusOK, "GET outbox", rows[0].ID, rows[60].ID, "OrderPlaced", "order.placed", "no queue takes this key", rows[61].ID, "it is scheduled")
+	rita.want(http.StatusOK, "GET api/v1/outbox", `"keys":["mail.sent"]`, `"reason":"no relay runs"`)
+	b := w.signIn("anna")
+	b.click("Outbox")
+	b.awaitText("The oldest rows that wait")
+	b.screenshot("outbox-waiting")
+	b.checkAccessibility()
+}

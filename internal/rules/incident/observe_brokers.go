@@ -94,11 +94,17 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, v
 		if !isWatched {
 			in.Link = "doctor"
 		}
+		if slices.Contains(outboxFindings, f.ID) {
+			in.Link = "outbox"
+		}
 		o.judged[key] = true
 		o.list.Raise(key, key, in, o.now)
 	}
 	o.clearUnraised(prefix)
 }
+
+// outboxFindings are about rows of the outbox, which its own page lists, and can publish again.
+var outboxFindings = []string{"HF100", "HF101", "HF102", "HF103", "HF107"}
 
 // addToQueueIncident adds a finding to the evidence of its queue's incident, if there is one. An incident about a
 // missing consumer gets none, because the finding would only say the same. Nor does one that has its very words.

@@ -175,6 +175,9 @@ func (p *principal) queues(role Role) (patterns []string) {
 	return patterns
 }
 
+// IsAdminOfAllQueues reports whether the user may act on the whole store, as an erasure does.
+func (p *principal) IsAdminOfAllQueues() bool { return slices.Contains(p.queues(Admin), "*") }
+
 // isReporter reports whether the sender has a consumer's token, whose one permission is the role [Reporter].
 func (p *principal) isReporter() bool {
 	return len(p.Permissions) == 1 && p.Permissions[0].Role == Reporter
@@ -344,6 +347,9 @@ func (c *console) warnOfLikelyMistakesInAccess() {
 				"of", holder, "queues", p.Queues)
 		}
 	})
+	for _, warning := range c.Access.Warnings() {
+		c.Logger.Warn("holdfast: " + warning)
+	}
 	for _, team := range c.Access.Teams {
 		if len(c.Brokers) > 0 && !slices.ContainsFunc(c.Brokers, func(b Broker) bool { return c.teams.MayOwnOn(team.Name, b.Name) }) {
 			c.Logger.Warn("holdfast: the filter of a team matches none of this serve's brokers", "team", team.Name, "owns", team.Owns)

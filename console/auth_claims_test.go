@@ -91,6 +91,7 @@ func TestSignInRecipes(t *testing.T) {
 	} {
 		for _, slash := range []string{"", "/"} {
 			a := &authenticator{Access: readRecipe(t, c.provider)}
+			a.Grants = append(a.Grants, Grant{Users: []string{"*@example.com"}, Permission: Permission{Role: Reader}}) // shows whose domain is verified
 			providerClient.Transport = mockProvider{key, a.OIDC.Issuer, c.token, c.userinfo}
 			a.OIDC.Issuer += slash
 			s, err := a.exchangeCode(t.Context(), url.Values{}, "")

@@ -156,6 +156,19 @@ func (a *Access) Check() error {
 	return errs.all
 }
 
+// Warnings names the grants that show the failures of all teams to everybody who can sign in. They are allowed, since
+// teams may only be there for their own notes and notifications.
+func (a *Access) Warnings() (all []string) {
+	for i, g := range a.Grants {
+		isForEverybody := slices.ContainsFunc(g.Users, func(user string) bool { return user == "*" || strings.HasPrefix(user, "*@") })
+		coversAllQueues := g.Team == "" && (len(g.Queues) == 0 || slices.Contains(g.Queues, "*"))
+		if len(a.Teams) > 0 && isForEverybody && coversAllQueues {
+			all = append(all, fmt.Sprintf("grant %d shows the failures of every team to %s: to keep the teams apart, remove it", i+1, strings.Join(g.Users, ", ")))
+		}
+	}
+	return all
+}
+
 // configErrors collects the mistakes of a configuration.
 type configErrors struct{ all error }
 

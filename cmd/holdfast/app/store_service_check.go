@@ -355,6 +355,9 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 	if c.Policy == nil || len(c.Policy.Teams) == 0 {
 		return nil
 	}
+	for _, warning := range c.Console.Access.Warnings() {
+		say("warning: %s", warning)
+	}
 	var index teams.Index
 	for _, team := range c.Policy.Teams {
 		if err := index.Add(team.Name, string(team.Owns)); err != nil {

@@ -18,10 +18,10 @@ import (
 // This file signs users in with OpenID Connect's authorization code flow. [beginOIDC] sends the browser to the
 // provider, which sends it back to [finishOIDC]. [claims] has what the provider says about the user.
 
-const (
-	signInCookie = "holdfast_sign_in"
-	signInTTL    = 10 * time.Minute
-)
+const signInTTL = 10 * time.Minute
+
+// signInCookie names the cookie of one sign-in. Each has its own, because several tabs may be at the provider at once.
+func signInCookie(state string) string { return fmt.Sprintf("holdfast_sign_in_%.8s", state) }
 
 var providerClient = &http.Client{Timeout: 10 * time.Second}
 
@@ -58,8 +58,9 @@ func beginOIDC(rc *requestContext) (rawResponse, error) {
 		return nil, err
 	}
 	secret := randomID()
-	rc.setCookie(signInCookie, url.Values{"secret": {secret}, "back": {rc.returnPath()}}.Encode(), signInTTL)
-	providerURL := client.AuthCodeURL(digest("state"+secret), oidc.Nonce(digest("nonce"+secret)), oauth2.S256ChallengeOption(secret))
+	state := digest("state" + secret)
+	rc.setCookie(signInCookie(state), url.Values{"secret": {secret}, "back": {rc.returnPath()}}.Encode(), signInTTL)
+	providerURL := client.AuthCodeURL(state, oidc.Nonce(digest("nonce"+secret)), oauth2.S256ChallengeOption(secret))
 	return func() error {
 		http.Redirect(rc.w, rc.r, providerURL, http.StatusSeeOther)
 		return nil
@@ -69,14 +70,15 @@ func beginOIDC(rc *requestContext) (rawResponse, error) {
 // finishOIDC checks the provider's answer against the cookie of [beginOIDC], and starts a session.
 func finishOIDC(rc *requestContext) (actionResult, error) {
 	var fromCookie url.Values
-	if cookie, err := rc.r.Cookie(signInCookie); err == nil {
+	state := rc.params.text("state")
+	if cookie, err := rc.r.Cookie(signInCookie(state)); err == nil {
 		fromCookie, _ = url.ParseQuery(cookie.Value) // a damaged cookie has no secret, and is refused below
 	}
 	secret := fromCookie.Get("secret")
-	if secret == "" || rc.params.text("state") != digest("state"+secret) {
+	if secret == "" || state != digest("state"+secret) {
 		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this sign-in has expired, or began in another browser: try again")
 	}
-	rc.setCookie(signInCookie, "", -time.Second) // deletes it
+	rc.setCookie(signInCookie(state), "", -time.Second) // deletes it
 	s, err := rc.auth.exchangeCode(rc.ctx, rc.params.form, secret)
 	if err != nil {
 		return actionResult{}, &httpError{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
@@ -141,7 +143,7 @@ func discover(ctx context.Context, issuer string) (*oidc.Provider, error) {
 		provider, err = oidc.NewProvider(ctx, mismatch.Discovered)
 	}
 	if err != nil {
-		return nil, &httpError{http.StatusBadGateway, "the OpenID provider does not answer: try again, or sign in with a token", err}
+		return nil, &httpError{http.StatusBadGateway, "the OpenID provider does not answer: try again", err}
 	}
 	return provider, nil
 }

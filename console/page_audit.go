@@ -16,12 +16,16 @@ type auditPage struct {
 func (rc *requestContext) auditFilter() failures.AuditFilter {
 	parseTime := func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) }
 	since := parseParam(&rc.params, "since", "an age such as 90m or 3d, or a date", parseTime)
-	return failures.AuditFilter{
+	f := failures.AuditFilter{
 		Actor: strings.TrimSpace(rc.params.text("actor")),
 		Plan:  rc.params.number("plan"),
 		Group: rc.params.text("group"),
 		Since: since,
 	}
+	if rc.user.Via != viaToken { // a token of the configuration may have a person's name
+		f.Reader = rc.user.Name
+	}
+	return f
 }
 
 func showAudit(rc *requestContext) (auditPage, error) {

@@ -308,7 +308,13 @@ func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error 
 		Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1,
 		Detail: strings.Join(m.maskedNames, ", "),
 	}
-	if err := rc.scopedStore.Record(rc.ctx, event, rc.whoAndWhy()); err != nil {
+	status, err := rc.scopedStore.BriefStatus(rc.ctx)
+	if err != nil {
+		return err
+	}
+	by := rc.whoAndWhy() // readers see its reason
+	by.Why = masked.Reason(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m.Stored, by.Why)
+	if err := rc.scopedStore.Record(rc.ctx, event, by); err != nil {
 		return err
 	}
 	m.redacted = m.Stored

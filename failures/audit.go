@@ -1,12 +1,16 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
@@ -89,10 +93,32 @@ func (s *Store) Record(ctx context.Context, e Event, by Act) error {
 
 // AuditFilter selects events. Zero fields select all.
 type AuditFilter struct {
-	Actor string
+	Actor string // if nobody has exactly this name, it selects the names that contain it, in upper or lower case
 	Plan  int64
 	Group string // also selects the events of the plans that had messages of this group
 	Since time.Time
+
+	// Reader is the person who asks. A view that is limited to some queues also shows their own sign-ins and tokens,
+	// which concern no queue.
+	Reader string
+}
+
+// actionsOnUsers are the console's events about sessions and tokens. Their Detail has only names.
+var actionsOnUsers = []string{"signed in", "session ended", "token created", "token revoked"}
+
+// concernsUser reports whether an event is about a session or a token of this person.
+func (e Event) concernsUser(name string) bool {
+	isEndedForThem := e.Detail == "of "+name || e.Action == "token revoked" && strings.HasSuffix(e.Detail, ", of "+name)
+	return name != "" && oneOf(e.Action, actionsOnUsers...) && (e.Actor == name || isEndedForThem)
+}
+
+// matchingActors returns the names that [AuditFilter].Actor selects.
+func matchingActors(t *tx, typed string) []string {
+	if typed == "" || len(queryColumn[int64](t, `SELECT seq FROM {audit} WHERE actor = $1 LIMIT 1`, typed)) > 0 {
+		return []string{typed}
+	}
+	all := queryColumn[string](t, `SELECT DISTINCT actor FROM {audit}`)
+	return slices.DeleteFunc(all, func(name string) bool { return !strings.Contains(strings.ToLower(name), strings.ToLower(typed)) })
 }
 
 // A view that is limited to some queues filters events after it has read them. For one page it reads at most
@@ -119,6 +145,7 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 			}
 			joinedGroups = queryColumn[string](t, `SELECT id FROM {groups} WHERE root = $1`, g.Root)
 		}
+		actors := matchingActors(t, sanitize(f.Actor, maxName))
 		batchSize := p.size() + 1
 		if t.scope != nil { // most events may be about other queues
 			batchSize = max(batchSize, scopedEventBatch)
@@ -127,15 +154,19 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 		below := p.below()
 		more := true
 		for round := 0; more && len(found) <= p.size() && round < maxEventBatches; round++ {
-			events := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
+			events := queryEvents(t, `seq < $1 AND at >= $2 AND ($3 = '' OR actor = ANY($8)) AND CAST($4 AS bigint) IN (0, plan_id)
 				AND ($5 = '' OR group_id = ANY($6) OR plan_id IN (SELECT plan_id FROM {plan_groups} WHERE group_id = ANY($6)))
-				ORDER BY seq DESC LIMIT $7`, below, microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, joinedGroups, batchSize)
+				ORDER BY seq DESC LIMIT $7`, below, microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, joinedGroups, batchSize, actors)
 			more = len(events) == batchSize
 			if more {
 				below = events[batchSize-1].Number
 			}
 			found = append(found, eventsInScope(t, events)...)
+			if t.scope != nil {
+				found = append(found, slices.DeleteFunc(events, func(e Event) bool { return !e.concernsUser(f.Reader) })...)
+			}
 		}
+		slices.SortFunc(found, func(a, b Event) int { return cmp.Compare(b.Number, a.Number) })
 		page = pageFrom(found, p, func(e Event) int64 { return e.Number })
 		if more && page.Next == 0 { // the batches ran out before the page was full
 			page.Next = below
@@ -186,7 +217,7 @@ func queryEvents(t *tx, where string, args ...any) (all []Event) {
 			// The Detail of an export is its filter, which may quote values of bodies.
 			seesOnlySomeBodies := t.bodies != nil
 			if seesOnlySomeBodies && e.Action == "export started" {
-				e.Detail = filter.MaskValues(e.Detail)
+				e.Detail = maskExportFilter(e.Detail)
 			}
 			all = append(all, e)
 		})
@@ -196,6 +227,36 @@ func queryEvents(t *tx, where string, args ...any) (all []Event) {
 		}
 	}
 	return all
+}
+
+// maskExportFilter masks a filter for those who may not see bodies. Its words and errors may quote a hidden value, which
+// somebody has looked for. It is then masked whole.
+func maskExportFilter(text string) string {
+	root, err := filter.Parse(text, time.Now())
+	if err != nil || root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words || c.Is("error") }) {
+		return redact.Mask
+	}
+	return filter.MaskValues(text)
+}
+
+// maskReason takes the hidden values of a plan's messages out of a reason that a person has typed, since readers see
+// it. A reason quotes a value only if the plan is about one customer. So large plans are left alone, where a word of the
+// reason could equal some value by chance.
+func maskReason(t *tx, plan int64, why string) string {
+	const maxMessages = 20
+	rules := loadPolicy(t).Hide.rules()
+	if why == "" || rules.Empty() {
+		return why
+	}
+	seqs := queryColumn[int64](t, `SELECT seq FROM {items} WHERE plan_id = $1 LIMIT $2`, plan, maxMessages+1)
+	if len(seqs) == 0 || len(seqs) > maxMessages {
+		return why
+	}
+	messages, _ := loadBatch(t, seqs)
+	for _, m := range messages {
+		why = masked.Reason(rules, m.Stored, why)
+	}
+	return why
 }
 
 // systemActf is systemAct with a reason.

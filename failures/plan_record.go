@@ -148,6 +148,12 @@ func (p *planRecord) public(t *tx) Plan {
 // enterStage changes the stage, and writes an event to the audit log, such as "replay started" if happened is
 // "started". The caller saves the plan.
 func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
+	if p.Stage == Choosing { // now its messages are known
+		p.Why = maskReason(t, p.ID, p.Why)
+	}
+	if by.By != systemAct.By {
+		by.Why = maskReason(t, p.ID, by.Why)
+	}
 	p.Stage = stage
 	p.ChangedAt = t.Now
 	p.Note = ""

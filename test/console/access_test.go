@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -388,4 +389,56 @@ func TestBadRequests(t *testing.T) {
 		ada.want(http.StatusBadRequest, request, says)
 	}
 	ada.want(http.StatusOK, "GET api/v1/plans", `"rate":5`, `!"id":2`)
+}
+
+func TestHiddenValuesThatStaffTypeDoNotReachReaders(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t, envConfig{access: team, policy: failures.Policy{Hide: failures.Hiding{Fields: []string{"email"}}}})
+	w.put(parked("payroll", "declined", `{"email":"c5ecret@shop.org","n":1}`))
+	ada := w.as("ada")
+	ada.want(http.StatusOK, `POST api/v1/messages/1/reveal {"why":"c5ecret@shop.org called, ticket 4711"}`, "c5ecret")
+	ada.do("POST export without_hidden=true&q=c5ecret@shop.org")
+	ada.do("POST export without_hidden=true&q=error:c5ecret@shop.org")
+	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","number":1,"why":"c5ecret@shop.org has cancelled"}`)
+	ada.want(http.StatusOK, `POST api/v1/plans/1/cancel {"why":"c5ecret@shop.org wants it after all"}`)
+	rita := w.as("rita")
+	rita.want(http.StatusOK, "GET audit", "called, ticket 4711", "export started", "has cancelled", "wants it after all")
+	wantNone(t, rita.readAllPages(broker.Fingerprint("declined"), "GET api/v1/audit", "GET api/v1/plans/1"), "5ecret")
+}
+
+func TestATeamsMemberFindsHerOwnTokensInTheAuditLog(t *testing.T) {
+	t.Parallel()
+	teams := []failures.Team{{Name: "hr", Owns: "queue:payroll"}}
+	w := newTestEnv(t, envConfig{policy: failures.Policy{Teams: teams}, access: console.Access{
+		Teams: teams, Tokens: team.Tokens, Grants: []console.Grant{{Groups: []string{"hr"}, Permission: console.Permission{Role: console.Admin, Team: "hr"}}},
+		Proxy: &console.Proxy{From: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}, UserHeader: "X-User", GroupsHeader: "X-Groups"},
+	}})
+	member := client{TB: t, url: w.url}.with("X-Groups", "hr")
+	ann, joann := member.with("X-User", "ann"), member.with("X-User", "Joann@example.com")
+	ann.want(http.StatusOK, `POST api/v1/tokens {"name":"laptop"}`)
+	joann.want(http.StatusOK, `POST api/v1/tokens {"name":"desktop"}`)
+	ann.want(http.StatusOK, "GET audit", "token created", "laptop", "!desktop", "!Erase data")
+
+	ada := w.as("ada")
+	ada.want(http.StatusOK, "GET audit?actor=ann", "laptop", "!desktop", "Erase data")
+	ada.want(http.StatusOK, "GET audit?actor=joann", "!laptop", "desktop")
+	ada.want(http.StatusOK, "GET audit?actor=bob", "No event matches")
+}
+
+func TestTwoTabsSignInAtOnce(t *testing.T) {
+	t.Parallel()
+	p := newOIDCProvider(t)
+	w := newTestEnv(t, envConfig{access: console.Access{Grants: grants, OIDC: &console.OIDC{Issuer: p.url, ClientID: "console", ClientSecret: "s"}}})
+	cookies := map[string]string{} // by name, as a browser keeps them
+	var returns []string
+	for range 2 {
+		a := client{TB: t, url: w.url}.want(http.StatusSeeOther, "GET sign-in")
+		name, _, _ := strings.Cut(cookieOf(t, a), "=")
+		cookies[name] = cookieOf(t, a)
+		returns = append(returns, client{TB: t}.want(http.StatusFound, "GET "+a.header.Get("Location")).header.Get("Location"))
+	}
+	browser := client{TB: t}.with("Cookie", strings.Join(slices.Collect(maps.Values(cookies)), "; "))
+	for _, back := range returns {
+		browser.want(http.StatusSeeOther, "GET "+back)
+	}
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -38,6 +39,9 @@ func eraseValue(rc *requestContext) (erasePage, error) {
 		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
 	case rc.params.flag("confirm"):
 		page.Erasure, err = rc.Store.EraseByField(rc.ctx, field, value, rc.params.text("hash"), rc.whoAndWhy())
+		if errors.Is(err, failures.ErrIncomplete) { // it was carried out, and the result says what it has left
+			err = nil
+		}
 	default:
 		page.Field = field
 		page.value = value

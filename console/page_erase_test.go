@@ -10,7 +10,8 @@ import (
 func TestErasePreviewsAndKeepsTheValueOutOfURLs(t *testing.T) {
 	h := newHandler(t)
 	for _, c := range [][3]string{
-		{"/erase", `{"value":"c42@x"}`, "Erase for good"},
+		{"/erase", `{"value":"c42@x"}`, "Record this result"}, // nothing matches
+		{"/erase", `{"value":"c42@x"}`, "Cancel</a>"},
 		{"/erase", `{"value":"c42@x"}`, "Erase data</a>"},
 		{"/erase", `{"value":"c42@x","confirm":true}`, "Erased 0 messages"},
 		{"/erase", `{"value":"c42@x"}`, `name="hash"`},

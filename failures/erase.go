@@ -18,16 +18,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It has three
-// steps. It reads all messages to find those with the value. In one transaction, it deletes them, and scrubs the other
-// tables, which means replacing the value by ***. Then it rewrites the search index, and has the database purge the
-// deleted rows. Start at [Store.EraseByField].
+// An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It first has
+// the brokers checked (erase_broker.go), and reads all stored messages to find those with the value. In one
+// transaction, it deletes them, and scrubs the other tables, which means replacing the value by ***. Then it rewrites
+// the search index, and has the database purge the deleted rows. Start at [Store.EraseByField].
 
-// Erasure says what [Store.EraseByField] has removed, or would remove. It never contains the erased value.
+// ErrIncomplete comes with an erasure that was carried out, but has left failed messages that have the value, or may
+// have it. [Erasure].Left says which, and what to do.
+var ErrIncomplete = errors.New("the erasure is incomplete")
+
+// Erasure says what [Store.EraseByField] has removed, or would remove. It does not contain the erased value, unless
+// that is the name of a queue or the id of a message in Left.
 type Erasure struct {
 	Erased     bool     `json:"erased"`     // false in a preview
 	Messages   []int64  `json:"messages"`   // their numbers
@@ -39,6 +45,20 @@ type Erasure struct {
 
 	// UnreadableCause says why the Unreadable bodies could not be checked.
 	UnreadableCause string `json:"unreadable_cause,omitempty"`
+
+	// Complete is true if no failed message that has the value stays, and none was left unchecked. Otherwise Left has
+	// those, including the Unreadable ones.
+	Complete bool       `json:"complete"`
+	Left     []Leftover `json:"left,omitempty"`
+}
+
+// describeLeft returns one line for the audit log or an error.
+func (e *Erasure) describeLeft() string {
+	var texts []string
+	for _, l := range e.Left {
+		texts = append(texts, l.String())
+	}
+	return strings.Join(texts, "; ")
 }
 
 // eraser carries out one erasure or preview, and fills in the result as it goes.
@@ -54,10 +74,12 @@ type eraser struct {
 	inRelated, inUnrelated scrub.Matcher
 	related                relatedRows
 
+	firstUnreadable []int64 // the numbers of some Unreadable messages
+
 	db database
 }
 
-// PreviewEraseByField returns what [Store.EraseByField] would do now. It writes nothing.
+// PreviewEraseByField returns what [Store.EraseByField] would do now. It changes nothing.
 func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (Erasure, error) {
 	e, err := s.findErasable(ctx, field, value)
 	if err != nil {
@@ -73,6 +95,9 @@ func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (E
 
 // EraseByField deletes each message that has a value, and replaces the value in groups, plans and the audit log.
 // It cannot be undone. If it is interrupted, call it again.
+//
+// It cannot delete the failed messages that are still on a broker, such as held ones, so it has a running [Server]
+// check those. If some have the value, or a message could not be checked, it returns its result with [ErrIncomplete].
 //
 // With a field, such as body.customer.id or header.tenant, it deletes only the messages in which that field has the
 // value. The value may then be as short as 42. It is replaced in the groups and plans of these messages, and elsewhere
@@ -95,9 +120,16 @@ func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by 
 		err = s.db.PurgeDeleted(ctx)
 	}
 	if err != nil {
-		err = fmt.Errorf("the erasure is not complete, so run it again: %w", err)
+		e.Complete = false
+		logCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
+		defer cancel()
+		logErr := s.Record(logCtx, Event{Action: "erasure interrupted", Detail: "INCOMPLETE: the index or the database's files may still have the value"}, by)
+		return e.Erasure, fmt.Errorf("the erasure is not complete, so run it again: %w", errors.Join(err, logErr))
 	}
-	return e.Erasure, err
+	if !e.Complete {
+		return e.Erasure, fmt.Errorf("%w: %s", ErrIncomplete, e.describeLeft())
+	}
+	return e.Erasure, nil
 }
 
 func newEraser(db database, field, value string) (*eraser, error) {
@@ -110,7 +142,7 @@ func newEraser(db database, field, value string) (*eraser, error) {
 	e := &eraser{inMessage: valueMatcher{anywhere}.inMessage, inRelated: anywhere, inUnrelated: anywhere, db: db}
 	e.Remains = []string{
 		"backups, disk snapshots, exports, program logs and sent notifications",
-		"the broker's queues, the outbox, and messages that arrive from now on",
+		"the broker's live messages, retries and logs, the outbox, and messages that fail from now on",
 	}
 	if field == "" {
 		if len(value) < shortest {
@@ -118,7 +150,7 @@ func newEraser(db database, field, value string) (*eraser, error) {
 		}
 		return e, nil
 	}
-	byField := fieldMatcher{field, value}
+	byField := fieldMatcher{field, value, anywhere}
 	if err := byField.checkFieldName(); err != nil {
 		return nil, err
 	}
@@ -128,14 +160,19 @@ func newEraser(db database, field, value string) (*eraser, error) {
 	return e, nil
 }
 
-// findErasable reads all messages of the store, and returns an eraser that lists those with the value.
+// findErasable reads all failed messages, and returns an eraser that lists those with the value.
 func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser, error) {
 	seesAllMessagesAndBodies := s.Whole() && s.db.bodies == nil
 	if !seesAllMessagesAndBodies {
 		return nil, errorf(ErrOutside, "erasing needs access to all queues")
 	}
-	e, err := newEraser(s.db, strings.TrimSpace(field), strings.TrimSpace(value))
+	field, value = strings.TrimSpace(field), strings.TrimSpace(value)
+	e, err := newEraser(s.db, field, value)
 	if err != nil {
+		return nil, err
+	}
+	// The brokers come first, so that a message which is parked and stored meanwhile is found in one of the two.
+	if e.Left, err = checkBrokers(ctx, s.db.lasting(), field, value); err != nil {
 		return nil, err
 	}
 	// The database adds the places where deleted data may survive its purge.
@@ -151,9 +188,17 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 			return nil, err
 		}
 		if scannedTo == before {
-			return e, nil
+			break
 		}
 	}
+	if e.Unreadable > 0 {
+		e.Left = append(e.Left, Leftover{
+			Kind: leftStored, Count: e.Unreadable, Unchecked: e.UnreadableCause, Command: fmt.Sprint("holdfast show ", e.firstUnreadable[0]),
+			Next: fmt.Sprintf("Read them, beginning with the numbers %v, and erase the id of each that is this customer's", e.firstUnreadable),
+		})
+	}
+	e.Complete = len(e.Left) == 0
+	return e, nil
 }
 
 // scanBatch checks the next batch of messages, and the edited versions that plans have of them. It returns the highest
@@ -181,7 +226,10 @@ func (e *eraser) scanBatch(t *tx, scannedTo int64) int64 {
 				e.related.groups = append(e.related.groups, id)
 			}
 		} else if unreadable != nil {
-			e.Unreadable++
+			const maxNamed = 20
+			if e.Unreadable++; e.Unreadable <= maxNamed {
+				e.firstUnreadable = append(e.firstUnreadable, m.seq)
+			}
 			e.UnreadableCause = unchecked.JoinCauses(e.UnreadableCause, unreadable.Error())
 		}
 		scannedTo = m.seq
@@ -196,7 +244,8 @@ func (e *eraser) affectedPlans(t *tx) []*planRecord {
 		if p.Stage.Final() && !p.hasUnsettledItems() {
 			return true
 		}
-		return len(p.itemsAt(t, e.Messages)) == 0 && !e.inUnrelated.In(t.EncodeRecord(p))
+		record := t.EncodeRecord(p)
+		return len(p.itemsAt(t, e.Messages)) == 0 && recordScrubber[planRecord](t, e.inUnrelated)(record) == record
 	})
 }
 
@@ -247,7 +296,11 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages)) // the index is on -seq
 	change.apply(t)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(states)))
-	by.audit(t, Event{Action: "erased", Count: int64(len(states))})
+	event := Event{Action: "erased", Count: int64(len(states))}
+	if !e.Complete {
+		event.Detail = "INCOMPLETE: " + e.describeLeft()
+	}
+	by.audit(t, event)
 
 	err := e.scrubTexts(t)
 	forgetQuotes(t, quotes)
@@ -278,7 +331,10 @@ func (e *eraser) cleanIndex(ctx context.Context) (err error) {
 
 // fieldMatcher finds the messages in which one field has a value, even if the policy hides that field. The field is
 // written as body.PATH or header.NAME.
-type fieldMatcher struct{ field, value string }
+type fieldMatcher struct {
+	field, value string
+	anywhere     scrub.Matcher // finds the value in a text
+}
 
 func (f fieldMatcher) checkFieldName() error {
 	if !strings.Contains(f.field, ".") || columns.Check(f.field) != nil || f.field != sanitize(f.field, maxLine) {
@@ -305,6 +361,9 @@ func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	body := content.Decode(m.Message)
 	tree, unreadable := body.Tree()
 	if tree == nil && len(body.Text) > 0 {
+		if body.Unread() == nil && utf8.Valid(body.Text) && !f.anywhere.In(string(body.Text)) {
+			return false, nil // whatever its fields are meant to be, none has the value
+		}
 		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
 	}
 	quotedPath := strings.TrimPrefix(f.field, "body.")
@@ -373,8 +432,10 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 			texts = append(texts, field.Encoded)
 		}
 	})
-	for _, header := range m.Message.Headers {
-		texts = append(texts, headerText(header))
+	for name, header := range m.Message.Headers {
+		if name != broker.HeaderEditedBy { // an operator's address does not make the messages that she has edited hers
+			texts = append(texts, headerText(header))
+		}
 	}
 	found = slices.ContainsFunc(texts, v.In)
 	if found && !slices.ContainsFunc(texts, v.CertainlyIn) {
@@ -390,12 +451,20 @@ var errPartOfWord = errors.New("the value is within a text without spaces, and m
 // Errors, notes and filters may quote a value that is to be erased. This section scrubs the tables that keep such
 // texts: it replaces the value by ***.
 
+// An employee may be a customer too, and a word may also name a group of users, a team or a queue. If an erasure changed
+// such a name, a person could approve their own plan, or lose their role. So these are never scrubbed.
+var (
+	nameFields = []string{"ID", "Root", "Queue", "Broker", "Team", "Owner", "Author", "Starter", "Approver", "ResolvedBy", "Server"}
+	nameKeys   = []string{"queue", "broker", "team", "owner"} // in JSON that is scrubbed without its type
+
+	memosOfNames = []string{storememo.Session, storememo.PersonalToken, storememo.QueueNames, storememo.Untaken, memoHoldReader}
+)
+
 // recordScrubber returns a function that scrubs a column with the JSON of a T. It decodes the record and scrubs its
-// strings, including the keys of maps, so that numbers and the JSON's structure stay intact. Struct fields named ID,
-// Root, Queue or Broker are kept, and so are named string types other than [Filter]. A text that is no such JSON is
-// scrubbed as it is.
+// strings, including the keys of maps, so that numbers and the JSON's structure stay intact. It keeps
+// nameFields and nameKeys, and named string types other than [Filter]. A text that is no such JSON is scrubbed as it is.
 func recordScrubber[T any](t *tx, matcher scrub.Matcher) func(string) string {
-	records := scrub.Records{Matcher: matcher, KeepFields: []string{"ID", "Root", "Queue", "Broker"}, TextType: reflect.TypeFor[Filter]()}
+	records := scrub.Records{Matcher: matcher, KeepFields: nameFields, KeepKeys: nameKeys, TextType: reflect.TypeFor[Filter]()}
 	return func(text string) string {
 		var record T
 		decoder := json.NewDecoder(strings.NewReader(text))
@@ -434,6 +503,8 @@ func (e *eraser) scrubTexts(t *tx) error {
 		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, matcher))
 		audit := rows("{audit}", "group_id = ANY($1) OR plan_id = ANY($2) OR message = ANY($3)", e.related.groups, e.related.plans, e.Messages)
 		e.scrubColumn(t, audit, "why", matcher.Scrub)
+		audit.where += " AND NOT (action = ANY($4))"
+		audit.args = append(audit.args, actionsOnUsers)
 		e.scrubColumn(t, audit, "detail", matcher.Scrub)
 	}
 
@@ -441,7 +512,8 @@ func (e *eraser) scrubTexts(t *tx) error {
 	all := func(table string) tableRows { return tableRows{table: table, where: "TRUE"} }
 	settings := tableRows{table: "{settings}", where: failuredb.ScrubTexts.Condition()}
 	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.inUnrelated))
-	e.scrubColumn(t, all("{memos}"), "value", recordScrubber[any](t, e.inUnrelated))
+	memos := tableRows{"{memos}", "NOT (kind = ANY($1))", sqlArgs{memosOfNames}}
+	e.scrubColumn(t, memos, "value", recordScrubber[any](t, e.inUnrelated))
 	e.scrubColumn(t, all("{items}"), "note", e.inUnrelated.Scrub)
 	e.scrubColumn(t, all("{places}"), "trouble", e.inUnrelated.Scrub)
 	return nil

@@ -72,6 +72,9 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 	readCtx, cancel := context.WithTimeout(ctx, holdReadTimeout)
 	defer cancel()
 	var answers []holdAnswer
+	if request.Erasure != nil {
+		answers = []holdAnswer{{Erasure: s.answerErasure(readCtx, request.Erasure)}}
+	}
 	for _, in := range request.Sources {
 		answer := s.readHold(readCtx, request, in)
 		// A plan's sender knows whether the consumers' reports can reach it from this broker.

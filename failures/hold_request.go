@@ -39,6 +39,8 @@ const (
 
 // holdRequest asks one server for the held messages that a replay would take.
 type holdRequest struct {
+	Erasure *sealedMessage `json:",omitempty"` // instead of all else: see erase_broker.go
+
 	Request Request
 	Sources []Source // the queues whose holds to read
 
@@ -53,6 +55,8 @@ type holdRequest struct {
 
 // holdAnswer is what a replay would take from the hold of one queue.
 type holdAnswer struct {
+	Erasure *sealedMessage `json:",omitempty"` // as in [holdRequest]
+
 	Source   Source
 	Messages []heldMessage
 	Titles   map[string]string // of their groups, by id, without hidden values

@@ -263,6 +263,9 @@ type Broker struct {
 	// ID lets a command find out whether its URL leads to this broker. It is stored, and may be empty.
 	ID string
 
+	// Namespace is the driver's namespace, if that is not the default. The commands that an erasure suggests need it.
+	Namespace string
+
 	// Queues are the parked and dead-letter queues whose messages the server takes.
 	Queues []string
 

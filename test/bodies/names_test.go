@@ -1,6 +1,7 @@
 package bodies
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -89,6 +90,15 @@ func TestFormats_let_a_path_have_the_json_name_of_a_field(t *testing.T) {
 	}
 }
 
+func wantIncompleteIf(t *testing.T, isIncomplete bool, err error) {
+	t.Helper()
+	if !isIncomplete {
+		must(t, err)
+	} else if !errors.Is(err, failures.ErrIncomplete) {
+		t.Errorf("the erasure has left a message unchecked, and returns %v", err)
+	}
+}
+
 func TestFormats_erase_no_longer_name(t *testing.T) {
 	for value, c := range map[string]struct {
 		longer   string
@@ -96,7 +106,7 @@ func TestFormats_erase_no_longer_name(t *testing.T) {
 	}{"王伟": {"王伟明", 1}, "김민": {"김민수", 1}, "राम": {"रामेश", 0}, "Արա": {"Արամ", 0}} {
 		store, _ := storeWith(t, &broker.Message{Body: fmt.Appendf(nil, `{"name":%+q}`, value)}, &broker.Message{Body: fmt.Appendf(nil, `{"name":%q}`, c.longer)})
 		erased, err := store.EraseByField(t.Context(), "", value, "", anna)
-		must(t, err)
+		wantIncompleteIf(t, c.doubtful > 0, err)
 		if !slices.Equal(erased.Messages, []int64{1}) || erased.Unreadable != c.doubtful {
 			t.Errorf("%s: %+v", value, erased)
 		}

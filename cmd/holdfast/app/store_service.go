@@ -213,6 +213,9 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 	}
 	SetManagementLookups(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Rules: forConsole.Rules, Releases: b.consumerReleasesLookup()}
+	if b.Config.Namespace != DefaultNamespace {
+		out.Namespace = b.Config.Namespace
+	}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
 	out.NoReceipts = !svc.Config.needsReceipts()
 	out.Drain = b.guard.drain

@@ -9,6 +9,7 @@ import (
 type Records struct {
 	Matcher
 	KeepFields []string     // the names of struct fields that stay unchanged
+	KeepKeys   []string     // the same for the members of a JSON object that was decoded into a map[string]any
 	TextType   reflect.Type // a named string type that is scrubbed too
 }
 
@@ -54,7 +55,12 @@ func (s Records) scrubbed(v reflect.Value) reflect.Value {
 // scrubMap scrubs keys and values. If two keys become equal and the values are integers, it adds those up.
 func (s Records) scrubMap(v reflect.Value) {
 	clean := reflect.MakeMap(v.Type())
+	isJSONObject := v.Type() == reflect.TypeFor[map[string]any]()
 	for _, old := range v.MapKeys() {
+		if isJSONObject && slices.Contains(s.KeepKeys, old.String()) {
+			clean.SetMapIndex(old, v.MapIndex(old))
+			continue
+		}
 		key, value := s.scrubbed(old), s.scrubbed(v.MapIndex(old))
 		if other := clean.MapIndex(key); other.IsValid() && value.CanInt() {
 			value.SetInt(value.Int() + other.Int())

@@ -2,6 +2,7 @@ package storecmd
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"unicode"
 
@@ -93,10 +94,13 @@ func eraseValue(ctx context.Context, session *storesession.Session, field, value
 		session.Notef("without --hash, this also erases messages that arrived after any preview")
 	}
 	erasure, err := session.EraseByField(ctx, field, value, hash, session.AuditAction(why))
-	if err != nil {
+	if err != nil && !errors.Is(err, failures.ErrIncomplete) {
 		return err
 	}
 	printErasure(session, erasure)
+	if !erasure.Complete {
+		return cmdutil.Incomplete("the erasure is incomplete: failed messages stay that have the value, or may have it")
+	}
 	return checkEmptyErasure(erasure, value)
 }
 
@@ -123,6 +127,9 @@ func printErasure(session *storesession.Session, erasure failures.Erasure) {
 	if erasure.Erased {
 		verb = "Erased"
 	}
+	if !erasure.Complete {
+		verb = "INCOMPLETE: " + verb
+	}
 	session.Printf("%s %s, and the value in %s.", verb, textfmt.Count(len(erasure.Messages), "message"), textfmt.Count(erasure.Texts, "other text"))
 	if len(erasure.Messages) > 0 {
 		const maxListed = 20
@@ -131,6 +138,14 @@ func printErasure(session *storesession.Session, erasure failures.Erasure) {
 	if len(erasure.Cancelled) > 0 {
 		session.Printf("Plans that this cancels: %v", erasure.Cancelled)
 	}
-	session.Printf("Bodies that could not be read: %d%s", erasure.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(erasure.UnreadableCause)))
+	for _, left := range erasure.Left {
+		session.Printf("Not erased: %s.", render.Printable(left.String()))
+		if left.Command == "" {
+			session.Printf("  %s.", render.Printable(left.Next))
+		} else {
+			session.Printf("  %s:", render.Printable(left.Next))
+			session.Printf("    %s", render.Printable(left.Command))
+		}
+	}
 	session.Printf("The value may remain in %s.", strings.Join(erasure.Remains, "; "))
 }

@@ -1,0 +1,559 @@
+package failures
+
+import (
+	"cmp"
+	"context"
+	"crypto/ecdh"
+	"crypto/hpke"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/refused"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Many failed messages are not in the store: they are held, or lie in a dead-letter queue that no server takes. An
+// erasure cannot delete those, so it finds out whether they have the value, and reports each [Leftover]. Whoever erases
+// may have only the database, so a server reads the queues, as in hold_request.go. Start at [checkBrokers].
+
+// Leftover is some failed messages that an erasure leaves, although they have the value or may have it.
+type Leftover struct {
+	Kind   string `json:"kind"` // held, retrying, failed (in a parked or dead-letter queue), or stored
+	Broker string `json:"broker,omitempty"`
+	Queue  string `json:"queue,omitempty"` // where they are, if that is known
+	Count  int64  `json:"count"`           // -1 if it is not known
+
+	// Unchecked says why they could not be checked. It is empty if they have the value.
+	Unchecked string `json:"unchecked,omitempty"`
+
+	// Next tells a person what to do. Command is the command to which it refers, if any.
+	Next    string `json:"next"`
+	Command string `json:"command,omitempty"`
+}
+
+// The values of [Leftover].Kind.
+const (
+	leftHeld     = "held"
+	leftRetrying = "retrying"
+	leftFailed   = "failed"
+	leftStored   = "stored"
+)
+
+// String says how many messages stay, and where.
+func (l Leftover) String() string {
+	text := l.Kind + " messages"
+	if l.Count > 0 {
+		text = textfmt.Amount(l.Count, l.Kind+" message")
+	}
+	text = joinPresent(" on ", joinPresent(" in ", text, l.Queue), l.Broker)
+	switch {
+	case l.Unchecked != "":
+		return text + " could not be checked: " + l.Unchecked
+	case l.Count == 1:
+		return text + " has the value"
+	}
+	return text + " have the value"
+}
+
+// queueToCheck is a place on a broker that may have failed messages.
+type queueToCheck struct {
+	Source        // for leftHeld and leftRetrying, the queue in which they have failed; otherwise the queue that has them
+	Kind   string // as in [Leftover]
+	Count  int64  // as of a server's last poll; may be [queues.Uncounted]
+
+	Drained   bool // a server takes its messages into the store
+	Troubled  bool // a server tries that, and fails
+	MayBeLive bool // only its name suggests failures
+}
+
+// brokerSurvey is what the database knows of the failed messages that it does not have.
+type brokerSurvey struct {
+	queues  []queueToCheck
+	readers map[string]string // as in [holdSurvey]
+	left    []Leftover        // those that no server can check
+}
+
+// checkBrokers returns the failed messages on the brokers that have the value, or could not be checked.
+func checkBrokers(ctx context.Context, db database, field, value string) ([]Leftover, error) {
+	var survey brokerSurvey
+	err := db.read(ctx, "looking for failed messages on the brokers", func(t *tx) error {
+		survey = surveyBrokers(t)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	byReader := map[string][]queueToCheck{}
+	for _, q := range survey.queues {
+		reader := survey.readers[q.Broker]
+		byReader[reader] = append(byReader[reader], q)
+	}
+	left := survey.left
+	for _, reader := range slices.Sorted(maps.Keys(byReader)) {
+		if reader == "" {
+			left = append(left, leftWithoutReader(byReader[reader])...)
+			continue
+		}
+		found, err := askToCheck(ctx, db, reader, erasureCheck{Field: field, Value: value, Queues: byReader[reader]})
+		if err != nil {
+			found = []Leftover{{Kind: leftHeld, Count: queues.Uncounted, Unchecked: err.Error(), Next: nextRunServe}}
+		}
+		left = append(left, found...)
+	}
+	return left, ctx.Err()
+}
+
+const nextRunServe = "Run this release of holdfast serve with the store and all its brokers, and erase again"
+
+// leftWithoutReader goes by the last counts, for the queues of a broker that no server offers to read.
+func leftWithoutReader(all []queueToCheck) (left []Leftover) {
+	for _, q := range all {
+		if q.Count != 0 && q.Kind != leftRetrying {
+			l := Leftover{Kind: q.Kind, Broker: q.Broker, Queue: q.Queue, Count: q.Count, Unchecked: "no holdfast serve reads this broker", Next: nextRunServe}
+			if q.Kind == leftHeld {
+				l.Queue = "the hold of " + q.Queue
+			}
+			left = append(left, l)
+		}
+	}
+	return left
+}
+
+// surveyBrokers lists the queues to check. The servers' counts are some seconds old, so it includes those that were
+// empty. They come in the order in which a message passes them, so that one which moves on meanwhile is still found.
+func surveyBrokers(t *tx) brokerSurvey {
+	s := brokerSurvey{readers: loadHoldReaders(t)}
+	for _, p := range loadDrainedQueues(t) {
+		q := queueToCheck{Source: Source{p.Broker, p.Queue}, Kind: leftFailed, Drained: p.Drained && p.Trouble == "", MayBeLive: p.Refused}
+		q.Troubled = p.Drained && !q.Drained
+		if q.Troubled || p.Drained && s.readers[p.Broker] == "" { // the latter's server has just stopped, or cannot browse
+			q.Count = queues.Uncounted
+		}
+		s.add(q)
+	}
+	s.addUntaken(t)
+	s.addWatched(t)
+	for _, in := range parkingSources(t, "state:all") {
+		s.add(queueToCheck{Source: in, Kind: leftHeld})
+	}
+	order := []string{leftRetrying, leftHeld, leftFailed}
+	slices.SortFunc(s.queues, func(a, b queueToCheck) int {
+		return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Queue, b.Queue))
+	})
+
+	// A store that was never served is filled by [Store.Intake], and knows no broker.
+	if wasServed := t.Counters[counterServedAt] != 0; wasServed && len(s.readers) == 0 {
+		s.queues = slices.DeleteFunc(s.queues, func(q queueToCheck) bool { return q.Count <= 0 }) // one line says it for all
+		s.left = []Leftover{{Kind: leftFailed, Count: queues.Uncounted, Unchecked: "no holdfast serve reads the brokers for this store", Next: nextRunServe}}
+	}
+	return s
+}
+
+// add lists a queue, unless an earlier and better source of facts has done so.
+func (s *brokerSurvey) add(q queueToCheck) {
+	i := slices.IndexFunc(s.queues, func(known queueToCheck) bool { return known.Source == q.Source && known.Kind == q.Kind })
+	if i < 0 {
+		s.queues = append(s.queues, q)
+	} else if known := &s.queues[i]; known.Count == 0 && !known.Drained {
+		known.Count = q.Count
+	}
+}
+
+// addUntaken adds the dead-letter queues that the servers have found, and leave alone.
+func (s *brokerSurvey) addUntaken(t *tx) {
+	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
+		var scan storememo.Scan
+		if json.Unmarshal([]byte(memo.Value), &scan) != nil || scan.Incomplete {
+			s.left = append(s.left, Leftover{
+				Kind: leftFailed, Broker: memo.Key, Count: queues.Uncounted,
+				Unchecked: "serve could not list all queues", Next: "Fix what serve's log says about that, and erase again",
+			})
+		}
+		for _, q := range scan.Queues {
+			s.add(queueToCheck{Source: Source{memo.Key, q.Queue}, Kind: leftFailed, Count: q.Messages, MayBeLive: q.MayBeLive})
+		}
+	}
+}
+
+// addWatched adds the retries, the hold and the dead-letter queues of each queue that a server watches.
+func (s *brokerSurvey) addWatched(t *tx) {
+	records := loadSources(t, t.Now)
+	records.dropUnwatched()
+	statuses, _ := records.judge(t, loadIncidents(t).brakes, t.Now)
+	for _, status := range statuses {
+		for name, letters := range status.FailedParts.OnBroker {
+			s.add(queueToCheck{Source: Source{status.Broker, name}, Kind: leftFailed, Count: letters.Messages, MayBeLive: letters.MayBeLive})
+		}
+		track := &records[status.Source].Track
+		if track.KeepsDeadLetters { // no service consumes it
+			continue
+		}
+		if status.Retrying != 0 {
+			s.add(queueToCheck{Source: Source(status.Source), Kind: leftRetrying, Count: status.Retrying})
+		}
+		held := max(status.Held, status.HeldAfterLastAttempt())
+		if track.Held > 0 { // an old count says more than none
+			held = max(held, track.Held)
+		}
+		s.add(queueToCheck{Source: Source(status.Source), Kind: leftHeld, Count: held})
+		if status.HeldInPlace != (queues.FailedCount{}) {
+			s.left = append(s.left, leftInPlace(Source(status.Source), status.HeldInPlace.Failed))
+		}
+	}
+}
+
+// leftInPlace describes the failed messages that a consumer holds ahead of the rest of their keys. No reader sees them.
+func leftInPlace(in Source, count int64) Leftover {
+	l := Leftover{
+		Kind: leftHeld, Broker: in.Broker, Queue: in.Queue, Count: count,
+		Unchecked: "they wait with a consumer that keeps an order", Next: "Erase again when the consumer has done or parked them",
+	}
+	if count <= 0 {
+		l.Count = queues.Uncounted
+		l.Next = "Let all its consumers report to serve, which then counts them, and erase again"
+	}
+	return l
+}
+
+// The request to a server goes through the database, whose logs and backups would keep the value. A digest is no
+// better, since anybody can try all phone numbers. So the asker first gets the server's public key, and encrypts the
+// request. The answer, which has message ids, is encrypted too. The private keys exist only in memory.
+
+// sealedMessage is the part of a [holdRequest] or a [holdAnswer] that is for an erasure.
+type sealedMessage struct {
+	Key  []byte // the sender's public key
+	Data []byte // an [erasureCheck] or a list of [Leftover]; empty while the two sides exchange their keys
+}
+
+// erasureCheck asks a server to look for a value.
+type erasureCheck struct {
+	Field, Value string
+	Queues       []queueToCheck
+}
+
+var (
+	erasureKEM = hpke.DHKEM(ecdh.P256())
+	erasureKey = sync.OnceValues(erasureKEM.GenerateKey) // this process's private key
+)
+
+// seal encrypts content for the owner of a public key. Without that key, the message has only this process's own.
+func seal(recipientKey []byte, content any) (*sealedMessage, error) {
+	own, err := erasureKey()
+	if err != nil {
+		return nil, err
+	}
+	m := &sealedMessage{Key: own.PublicKey().Bytes()}
+	if recipientKey == nil {
+		return m, nil
+	}
+	recipient, keyErr := erasureKEM.NewPublicKey(recipientKey)
+	plain, err := json.Marshal(content)
+	if err := cmp.Or(keyErr, err); err != nil {
+		return nil, err
+	}
+	m.Data, err = hpke.Seal(recipient, hpke.HKDFSHA256(), hpke.AES256GCM(), nil, plain)
+	return m, err
+}
+
+// open decrypts a message that was sealed for this process.
+func (m *sealedMessage) open(content any) error {
+	own, err := erasureKey()
+	if err != nil {
+		return err
+	}
+	plain, err := hpke.Open(own, hpke.HKDFSHA256(), hpke.AES256GCM(), nil, m.Data)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(plain, content)
+}
+
+// askToCheck has the server named reader carry out a check.
+func askToCheck(ctx context.Context, db database, reader string, check erasureCheck) (left []Leftover, err error) {
+	ask := func(serverKey []byte) (*sealedMessage, error) {
+		request, err := seal(serverKey, check)
+		if err != nil {
+			return nil, err
+		}
+		answers, err := askHoldReader(ctx, db, reader, holdRequest{Erasure: request})
+		if err == nil && (len(answers) != 1 || answers[0].Erasure == nil) {
+			err = errors.New("holdfast serve did not understand the request, as an older release does not")
+		}
+		if err != nil {
+			return nil, err
+		}
+		return answers[0].Erasure, nil
+	}
+	greeting, err := ask(nil)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := ask(greeting.Key)
+	if err != nil {
+		return nil, err
+	}
+	err = answer.open(&left)
+	return left, err
+}
+
+// answerErasure is the server's side of [askToCheck]. It returns nil for a request that it cannot read.
+func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessage) *sealedMessage {
+	if len(request.Data) == 0 {
+		greeting, _ := seal(nil, nil)
+		return greeting
+	}
+	var check erasureCheck
+	if request.open(&check) != nil {
+		return nil
+	}
+	e, err := newEraser(s.db, check.Field, check.Value)
+	if err != nil {
+		return nil
+	}
+	var left []Leftover
+	for _, q := range s.withHoldsOfParked(check.Queues) {
+		b := s.brokers[q.Broker]
+		c := queueChecker{queueToCheck: q, driver: b.unwrapped().(holdDriver), namespace: b.Namespace, inMessage: e.inMessage}
+		left = append(left, c.run(ctx)...)
+	}
+	answer, _ := seal(request.Key, left)
+	return answer
+}
+
+// withHoldsOfParked adds the hold that belongs to each parked queue. A server that watches no queues, and has stored
+// nothing yet, knows of a hold in no other way.
+func (s *planScheduler) withHoldsOfParked(all []queueToCheck) []queueToCheck {
+	survey := brokerSurvey{queues: slices.Clone(all)}
+	for _, q := range all {
+		if source := queuename.Source(q.Queue); q.Kind == leftFailed && source != "" {
+			if parked, _ := s.brokers[q.Broker].unwrapped().(holdDriver).ParkedPlace(source); parked == q.Queue {
+				survey.add(queueToCheck{Source: Source{q.Broker, source}, Kind: leftHeld})
+			}
+		}
+	}
+	return slices.Concat(survey.queues[len(all):], all)
+}
+
+// This section reads the queues. It moves no message, and makes no read that has a side effect.
+
+// queueChecker looks for the value in the messages of one [queueToCheck].
+type queueChecker struct {
+	queueToCheck
+	driver    holdDriver
+	namespace string
+	inMessage func(*broker.Stored) (found bool, unreadable error)
+}
+
+// queueFindings is the result of one scan.
+type queueFindings struct {
+	ids, inPlace []string        // of the matches; those inPlace can only be removed by their consumer
+	otherIDs     map[string]bool // of the messages that do not match
+
+	unchecked int64 // may be [queues.Uncounted]
+	cause     string
+	isCostly  bool // it was not read, because that has a side effect
+}
+
+// skip records that n messages, or an unknown number if n is not positive, were not checked.
+func (f *queueFindings) skip(n int64, why string) {
+	if n <= 0 || f.unchecked < 0 {
+		f.unchecked = queues.Uncounted
+	} else {
+		f.unchecked += n
+	}
+	f.cause = unchecked.JoinCauses(f.cause, sanitize(why, maxLine))
+}
+
+func (c *queueChecker) run(ctx context.Context) (left []Leftover) {
+	names := []string{c.Queue}
+	switch c.Kind {
+	case leftHeld:
+		names = []string{c.driver.HoldPlace(c.Queue)}
+	case leftRetrying:
+		names = refused.DelayQueues(ctx, c.driver, c.Queue, nil)
+	}
+	for _, name := range names {
+		found := c.check(ctx, name)
+		left = append(left, c.describeMatches(name, &found)...)
+		// A busy service always has retries, and most brokers cannot show them. So they count as live work, unless they
+		// are seen to have the value.
+		if found.unchecked != 0 && c.Kind != leftRetrying {
+			l := Leftover{Kind: c.Kind, Broker: c.Broker, Queue: name, Count: found.unchecked, Unchecked: found.cause}
+			l.Next, l.Command = c.stepToEmpty(found.isCostly)
+			left = append(left, l)
+		}
+	}
+	return left
+}
+
+// check reads one queue, if that is possible and harmless.
+func (c *queueChecker) check(ctx context.Context, name string) (found queueFindings) {
+	q, err := readcost.Inspect(ctx, c.driver, name)
+	switch {
+	case err != nil:
+	case c.MayBeLive && q.Consumers > 0: // a service consumes it
+	case c.Drained:
+		if q.Messages > 0 && !q.Retained {
+			found.skip(int64(q.Messages), "serve has yet to store them")
+		}
+	case q.Empty() && q.Consumers == 0:
+	default:
+		var isComplete bool
+		isComplete, err = contents.HoldsOf(c.driver).Scan(ctx, name, func(q readcost.Queue) (scan contents.HoldScan, err error) {
+			found = queueFindings{otherIDs: map[string]bool{}} // a scan is repeated if a consumer has disturbed it
+			return c.scan(ctx, q, &found)
+		})
+		if err == nil && !isComplete {
+			found.skip(0, "the queue was changing, or another client had some of them")
+		}
+	}
+	// The last poll may have counted a queue by other means, such as a management API.
+	isHidden := errors.Is(err, broker.ErrUnsupported) || errors.Is(err, broker.ErrPermission)
+	isKnownEmpty := errors.Is(err, broker.ErrMissing) || isHidden && c.Count == 0
+	if err != nil && !isKnownEmpty {
+		found.skip(c.Count, err.Error())
+	}
+	return found
+}
+
+func (c *queueChecker) mayRead(ctx context.Context, q readcost.Queue) bool {
+	switch c.Kind {
+	case leftHeld:
+		return q.Cost(ctx, readcost.OwnQueue).AllowsExtraRead()
+	case leftRetrying:
+		return q.Cost(ctx, readcost.OwnQueue).LeavesNoTrace()
+	}
+	return q.IsHarmlessToRead(ctx)
+}
+
+func (c *queueChecker) scan(ctx context.Context, q readcost.Queue, found *queueFindings) (contents.HoldScan, error) {
+	if q.Empty() {
+		return contents.HoldScan{}, nil
+	}
+	if !c.mayRead(ctx, q) {
+		found.isCostly = true
+		if q.Messages > 0 || c.Count != 0 { // an approximate 0 counts as empty only if the last poll agrees
+			found.skip(cmp.Or(int64(q.Messages), c.Count), "reading them has a side effect, such as counting as a delivery")
+		}
+		return contents.HoldScan{Done: true}, nil
+	}
+	options := triage.ListOptions{Window: triage.WindowOf(q.Depth), ScanLimit: maxHeld}
+	outcome, err := triage.List(ctx, c.driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
+		m.Message.Broker = c.Broker // selects the schema registry that decodes the body
+		found.add(m, c.inMessage)
+		return nil
+	})
+	switch {
+	case err != nil:
+	case q.Messages > maxHeld:
+		found.skip(int64(q.Messages-maxHeld), fmt.Sprintf("only the first %s of a queue are read", textfmt.Number(int64(maxHeld))))
+	case outcome.Incomplete != "":
+		found.skip(int64(q.Messages-outcome.Total), outcome.Incomplete)
+	case outcome.Gone > 0:
+		found.skip(int64(outcome.Gone), "another client had them")
+	}
+	return contents.HoldScan{Gone: outcome.Gone}, err
+}
+
+func (f *queueFindings) add(m *broker.Stored, inMessage func(*broker.Stored) (bool, error)) {
+	matches, unreadable := inMessage(m)
+	switch {
+	case matches && m.InPlace != "":
+		f.inPlace = append(f.inPlace, triage.Name(m))
+	case matches:
+		f.ids = append(f.ids, triage.Name(m))
+	default:
+		f.otherIDs[triage.Name(m)] = true
+		f.otherIDs[m.Message.ID] = true
+		if unreadable != nil {
+			f.skip(1, unreadable.Error())
+		}
+	}
+}
+
+// This section words the next steps. Their commands name messages by id, so they neither quote the value, nor take
+// what a looser filter would match.
+
+// maxIDsInCommand keeps a command short enough for any shell. The next erasure names the rest.
+const maxIDsInCommand = 100
+
+// plainID matches the ids that a command can name. A producer chooses them, and #1 would mean a position.
+var plainID = regexp.MustCompile(`^\w[\w.:@/+=-]{0,127}$`)
+
+// idFlags returns the flags that select only these messages, or "" if no id does.
+func (f *queueFindings) idFlags(ids []string) (flags string) {
+	ids = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(ids))), func(id string) bool { return f.otherIDs[id] || !plainID.MatchString(id) })
+	for _, id := range ids[:min(len(ids), maxIDsInCommand)] {
+		flags += " --id " + textfmt.ShellWord(id)
+	}
+	return flags
+}
+
+func (c *queueChecker) describeMatches(name string, found *queueFindings) (left []Leftover) {
+	add := func(ids []string, purpose, command string) {
+		l := Leftover{Kind: c.Kind, Broker: c.Broker, Queue: name, Count: int64(len(ids))}
+		if command == "" {
+			l.Next, l.Command = c.stepToEmpty(false)
+		} else {
+			l.Next, l.Command = c.stepWithCommand(purpose), command
+		}
+		left = append(left, l)
+	}
+	if len(found.ids) > 0 {
+		command := ""
+		if flags := found.idFlags(found.ids); flags != "" && c.Kind != leftRetrying { // a retry has soon moved on
+			command = c.command("discard --no-store --from " + textfmt.ShellWord(name) + flags)
+		}
+		add(found.ids, "To remove them for good", command)
+	}
+	if len(found.inPlace) > 0 {
+		command := ""
+		if flags := found.idFlags(found.inPlace); flags != "" {
+			command = c.command("park"+flags, c.Queue)
+		}
+		add(found.inPlace, "To have their consumer park them", command)
+	}
+	return left
+}
+
+// stepToEmpty says how messages that cannot be named one by one get out of their queue, and into the store.
+func (c *queueChecker) stepToEmpty(isCostly bool) (next, command string) {
+	switch {
+	case c.Kind == leftRetrying:
+		return "Erase again after their last attempt", ""
+	case c.Kind == leftHeld && isCostly:
+		return c.stepWithCommand("To end the hold once the service works"), c.command("resume --allow-side-effects", c.Queue)
+	case c.Kind == leftHeld:
+		return c.stepWithCommand("To end the hold once the service works"), c.command("resume", c.Queue)
+	case c.Drained:
+		return "Erase again when it has", ""
+	case c.Troubled:
+		return "Serve fails to take them into the store. Fix the cause, which this command names, and erase again", "holdfast store status"
+	}
+	return fmt.Sprintf("Add %s to dead_letters in serve's file, so that the store takes them, and erase again", c.Queue), ""
+}
+
+func (c *queueChecker) stepWithCommand(purpose string) string {
+	return fmt.Sprintf("%s, run this with the URL of the broker %q in HOLDFAST_BROKER, and erase again", purpose, c.Broker)
+}
+
+func (c *queueChecker) command(words string, operands ...string) string {
+	if c.namespace != "" {
+		words += " --namespace " + textfmt.ShellWord(c.namespace)
+	}
+	return strings.TrimSpace("holdfast " + words + " " + textfmt.ShellOperands(operands...))
+}

@@ -8,6 +8,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 func TestFilter_refuses_what_it_could_misread(t *testing.T) {
@@ -71,5 +75,26 @@ func TestFilter_of_an_earlier_plan_has_no_operators(t *testing.T) {
 	err := json.Unmarshal([]byte(`{"filter":"queue:a* -acme OR qty!=1 (x) INV-1* key:a.* ORD-7 since:2026-12-27 08:00 upto:3"}`), &p)
 	if want := Filter(`queue:a* "-acme" "OR" "qty!=1" "(x)" "INV-1*" key:"a.*" ORD-7 since:2026-12-27 "08:00" upto:3`); err != nil || p.Filter != want {
 		t.Errorf("got %s, %v", p.Filter, err)
+	}
+}
+
+func TestFilter_exact_matches_confirm_no_guess_about_a_secret_message(t *testing.T) {
+	t.Parallel()
+	const failure = "no mailbox for ada"
+	plain := &broker.Stored{
+		Capture: &broker.Capture{Error: failure},
+		Message: &broker.Message{Body: []byte(`{"token":7}`), Headers: map[string]any{"user": "ada"}},
+	}
+	for _, guess := range []string{"group:=" + broker.Fingerprint(failure), "error:=mailbox", "body.token:=7", "header.user:=ada"} {
+		root, err := filter.Parse(guess, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range parseMessages([]storedMessage{{Stored: plain}, {Stored: sensitive.HideAs(plain, "resets")}}) {
+			visible := new(messageSearch).visiblePart(m, nil, Hiding{}.rules())
+			if matches, isSecret := root.Eval(visible.Test) == filter.Yes, sensitive.IsHidden(m.Stored); matches == isSecret {
+				t.Errorf("%s: matches %v, secret %v", guess, matches, isSecret)
+			}
+		}
 	}
 }

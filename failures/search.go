@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -528,8 +529,8 @@ func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.
 		},
 		Field: func(c *filter.Node) bool {
 			switch {
-			case c.IsExact("group"): // like the store's own groups, it goes by the whole error
-				return triage.Selection{Groups: []string{c.Value}}.Match(m.Stored, time.Time{})
+			case c.IsExact("group"):
+				return m.hasErrorOfGroup(c.Value)
 			case c.Kind == filter.ExactField:
 				return details().matchesExactly(c)
 			case c.Is(binFields...):
@@ -546,6 +547,12 @@ func (s *messageSearch) visiblePart(m *parsedMessage, b *namedBin, rules redact.
 			return c.Matches(indexedFields[c.Name](details())...)
 		},
 	}
+}
+
+// hasErrorOfGroup tests group:=. It goes by the text that the store groups by, which is not the real error of a secret
+// message.
+func (m *parsedMessage) hasErrorOfGroup(id string) bool {
+	return strings.HasPrefix(m.group.ID, id) || fingerprint.Selects([]string{id}, m.errorText)
 }
 
 // matchesExactly tests id:=, key:=, replay:= or error:=.

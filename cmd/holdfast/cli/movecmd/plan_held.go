@@ -168,7 +168,7 @@ func filterConcernsQueue(ctx context.Context, selected *queuesession.StoreSelect
 		return true
 	}
 	count, err := selected.Store.Messages.Count(ctx, selected.Filter.And("queue", status.Queue))
-	return err != nil || count.N > 0 // In doubt, the user gets the note.
+	return err != nil || count.N > 0 || count.More // In doubt, the user gets the note.
 }
 
 // holdQueueOf asks the broker for the name of a source's hold queue. It returns a placeholder if there is no broker to

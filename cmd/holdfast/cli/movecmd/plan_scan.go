@@ -19,20 +19,25 @@ import (
 func (s *storeSearch) scanIfNeeded(ctx context.Context) error {
 	words := s.readWords()
 	store := s.Broker.Store
-	hides := len(store.Snapshot.Policy.Hide.Fields)+len(store.Snapshot.Policy.Hide.Headers)+len(store.Snapshot.Policy.SensitiveKeys) > 0
-	// A comparison reports each hidden value that it meets. A search for a text cannot, and some headers are always
-	// hidden, so its negation is never safe.
-	mayMeanHidden := (words.compares && s.unchecked.Count > 0) || (words.searchesText && hides) || words.excludesText
+	policy := &store.Snapshot.Policy
+	hasSecrets := len(policy.SensitiveKeys) > 0
+	hides := hasSecrets || len(policy.Hide.Fields)+len(policy.Hide.Headers) > 0
+	mayMeanHidden := words.mayMeanHidden(hides, s.unchecked.Count > 0) || (words.namesGroup && hasSecrets)
 	if store.Remote() && hides && (words.compares || words.searchesText) {
 		s.Broker.WarnOfMasks()
 	}
 	switch {
 	case !store.Remote() && (mayMeanHidden || words.mayBeStartOfID):
 		return s.scan(ctx, nil)
-	case len(s.numbers) > 0 && (len(s.selection.IDs) > 0 || words.mayBeStartOfID || s.takesUnnamedOfSharedQueue()):
+	case len(s.numbers) > 0 && s.mayHaveTooMany(words):
 		return s.scan(ctx, s.numbers)
 	}
 	return nil
+}
+
+// mayHaveTooMany reports whether a message that the store has selected may turn out not to be meant.
+func (s *storeSearch) mayHaveTooMany(words selectionWords) bool {
+	return len(s.selection.IDs) > 0 || words.mayBeStartOfID || s.takesUnnamedOfSharedQueue()
 }
 
 // selectionWords says what a selection looks at.
@@ -40,16 +45,25 @@ type selectionWords struct {
 	compares     bool // a header, a field or a key
 	searchesText bool // words, or a part of the error
 	excludesText bool // one of those is negated
+	namesGroup   bool // the store keeps secret messages in one group, whatever their errors
 
 	// mayBeStartOfID says that a part could match the start of an id. A store accepts eight characters of any long id,
 	// and a queue eight or more of Holdfast's own.
 	mayBeStartOfID bool
 }
 
+// mayMeanHidden reports whether hidden values may change what the words select. A comparison leaves each message
+// unchecked in which it meets one. A search for a text cannot tell, and some headers are hidden without any rule, so its
+// negation is never safe.
+func (w selectionWords) mayMeanHidden(storeHasRules, leftUnchecked bool) bool {
+	return (w.compares && leftUnchecked) || (w.searchesText && storeHasRules) || w.excludesText
+}
+
 func (s *storeSearch) readWords() selectionWords {
-	const startOfID = 8
 	flags := s.selection
-	words := selectionWords{compares: len(flags.Headers)+len(flags.Fields)+len(flags.Keys) > 0, searchesText: flags.Error != ""}
+	words := selectionWords{
+		compares: len(flags.Headers)+len(flags.Fields)+len(flags.Keys) > 0, searchesText: flags.Error != "", namesGroup: len(flags.Groups) > 0,
+	}
 	root, err := filter.Parse(flags.Filter.String(), time.Now())
 	if err != nil { // The selection was checked before.
 		return words
@@ -58,15 +72,20 @@ func (s *storeSearch) readWords() selectionWords {
 		switch {
 		case c.Kind == filter.Comparison:
 			words.compares = true
-		case c.Kind == filter.Words, !slices.Contains([]string{"queue", "place", "group", "reason", "since", "before"}, c.Name):
+		case c.Name == "group":
+			words.namesGroup = true
+		case c.Kind == filter.Words, !slices.Contains([]string{"queue", "place", "reason", "since", "before"}, c.Name):
 			words.searchesText = true // A field such as host: may come from a hidden header.
 			words.excludesText = words.excludesText || c.Negated
 		}
-		if (c.Is("id") && len(c.Value) >= startOfID) || (c.Kind == filter.Words && len(c.Value) == startOfID) {
-			words.mayBeStartOfID = true
-		}
+		words.mayBeStartOfID = words.mayBeStartOfID || mayBeStartOfID(c)
 	}
 	return words
+}
+
+func mayBeStartOfID(c *filter.Node) bool {
+	const startOfID = 8
+	return (c.Is("id") && len(c.Value) >= startOfID) || (c.Kind == filter.Words && len(c.Value) == startOfID)
 }
 
 // takesUnnamedOfSharedQueue reports whether the command takes dead letters without a source from a queue that other

@@ -137,7 +137,7 @@ func MakePlan(ctx context.Context, session *storesession.Session, request failur
 			return nil, err
 		}
 	}
-	if areAllTaken {
+	if len(plan.Taken) > 0 {
 		return nil, takenError(session, plan.Taken)
 	}
 	return nil, cmdutil.Incomplete("nothing was planned: all messages that match are left out")

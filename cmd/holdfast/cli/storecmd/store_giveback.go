@@ -114,11 +114,11 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, service
 			return err
 		}
 		fromThisQueue := filter.Without("broker").Without("place").And("broker", failureQueue.Broker).And("place", failureQueue.Queue)
-		toReturn, err := store.Messages.Count(ctx, fromThisQueue)
+		toReturn, err := store.Messages.Numbers(ctx, fromThisQueue, 0) // a count may stop early, and pass too few
 		if err != nil {
 			return err
 		}
-		if err := checker.Expect(ctx, failureQueue.Queue, int(toReturn.N)); err != nil {
+		if err := checker.Expect(ctx, failureQueue.Queue, len(toReturn)); err != nil {
 			return fmt.Errorf("nothing was returned: %w\nto return only the messages of other queues, give place:QUEUE", err)
 		}
 	}

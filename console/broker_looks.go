@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,40 +27,48 @@ type Untaken struct {
 
 // doctorPolls returns the last result for each broker that has a Look. If none has, it returns that of [Config].Look,
 // which may be zero.
-func (p *queuePoller) doctorPolls() (all []Look) {
-	for _, b := range p.brokers {
+func (c *console) doctorPolls() (all []Look) {
+	for _, b := range c.Brokers {
 		if b.Look != nil {
 			all = append(all, b.Look())
 		}
 	}
 	if all == nil {
-		return []Look{p.fallbackLook()}
+		return []Look{c.Look()}
 	}
 	return all
 }
 
-func (p *queuePoller) countFindings() (n int) {
-	for _, poll := range p.doctorPolls() {
+func (c *console) countFindings() (n int) {
+	for _, poll := range c.doctorPolls() {
 		n += len(poll.Report.Findings)
 	}
 	return n
 }
 
+// lookSummary is called while a page is open. It has serve poll the queues if that is due, and returns a text that
+// changes with what the store does not record of the brokers.
+func (c *console) lookSummary(ctx context.Context) string {
+	const noWait = 0
+	c.askForPoll(ctx, maxRecordAge, noWait)
+	return fmt.Sprint(c.countFindings(), c.untaken(c.Store).Messages)
+}
+
 // unwatchedNotes returns sentences about the queues that serve does not watch. They name queues, so only a user who
 // sees all queues gets them.
-func (p *queuePoller) unwatchedNotes(scopedStore *failures.Store) (texts []string) {
+func (c *console) unwatchedNotes(scopedStore *failures.Store) (texts []string) {
 	if !scopedStore.Whole() {
 		return nil
 	}
-	for _, poll := range p.doctorPolls() {
+	for _, poll := range c.doctorPolls() {
 		texts = append(texts, poll.Unwatched...)
 	}
 	return texts
 }
 
 // onlyWatches reports whether serve only raises alarms, and moves no messages into the store.
-func (p *queuePoller) onlyWatches() bool {
-	return slices.ContainsFunc(p.doctorPolls(), func(poll Look) bool { return poll.OnlyWatches })
+func (c *console) onlyWatches() bool {
+	return slices.ContainsFunc(c.doctorPolls(), func(poll Look) bool { return poll.OnlyWatches })
 }
 
 // sources returns the queues that services consume: those of the configuration, and those that were found.
@@ -98,8 +107,8 @@ type untakenQueue struct {
 }
 
 // untaken returns the [Untaken] queues that belong to the user's source queues.
-func (p *queuePoller) untaken(scopedStore *failures.Store) (u untakenQueues) {
-	for _, poll := range p.doctorPolls() {
+func (c *console) untaken(scopedStore *failures.Store) (u untakenQueues) {
+	for _, poll := range c.doctorPolls() {
 		for _, q := range poll.Untaken {
 			if scopedStore.HasSource(failures.Source{Broker: poll.Broker, Queue: cmp.Or(q.Source, q.Queue)}) {
 				u.Messages += q.Messages

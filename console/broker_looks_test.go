@@ -15,9 +15,9 @@ type unusedDatabase struct{}
 func (unusedDatabase) FailureTables() sqldb.DB { return nil }
 
 func TestUntakenQueuesOfOneTeamNameNoOthers(t *testing.T) {
-	var p queuePoller
+	var p console
 	for _, name := range []string{"shop", "hr"} {
-		p.brokers = append(p.brokers, Broker{Name: name, Look: func() Look {
+		p.Brokers = append(p.Brokers, Broker{Name: name, Look: func() Look {
 			return Look{Broker: name, Unlisted: errors.New("payroll.dlq is a stream"), Untaken: []Untaken{
 				{Queue: "tasks.parked", Source: "tasks", Messages: 2}, {Queue: "tasks", Source: "payroll", Messages: 5},
 			}}

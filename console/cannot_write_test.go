@@ -39,7 +39,7 @@ func TestNoPageGivesAnAllClearWhileServeCannotWrite(t *testing.T) {
 	if err := c.Store.Migrate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h, err := Handler(c)
+	h, err := Handler(withServe(c))
 	if err != nil {
 		t.Fatal(err)
 	}

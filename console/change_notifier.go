@@ -25,9 +25,9 @@ const (
 // Each page is rendered with a token, listens to [streamChanges], and fetches itself again if it hears another one.
 type changeNotifier struct {
 	store       *failures.Store
-	poller      *queuePoller
-	mirror      *failures.Mirror          // nil unless the store is a temporary copy
-	cannotWrite func() *incident.Incident // its result is set while the server cannot write
+	lookSummary func(context.Context) string // see [console.lookSummary]
+	mirror      *failures.Mirror             // nil unless the store is a temporary copy
+	cannotWrite func() *incident.Incident    // its result is set while the server cannot write
 
 	pollMu   sync.Mutex
 	polledAt time.Time
@@ -47,6 +47,7 @@ func (cn *changeNotifier) currentToken() string {
 		cn.polledAt = time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), changePollInterval)
 		defer cancel()
+		brokerSummary := cn.lookSummary(ctx)
 		storeVersion, err := cn.store.ChangeCount(ctx)
 		var mirrorStatus failures.MirrorStatus
 		if cn.mirror != nil {
@@ -55,7 +56,6 @@ func (cn *changeNotifier) currentToken() string {
 		}
 		storeAnswers := err == nil
 		canWrite := cn.cannotWrite() == nil
-		brokerSummary := cn.poller.changeSummary()
 		minute := time.Now().Unix() / 60
 		token := digest(fmt.Sprint(storeVersion, storeAnswers, canWrite, mirrorStatus, brokerSummary, minute))[:12]
 		cn.token.Store(&token)

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
@@ -35,9 +36,13 @@ type Config struct {
 	// On Linux they must also come from the user who runs it, from root, or from a member of the group holdfast.
 	Access Access
 
-	// Brokers let the console show backlogs, consumers and held messages. It asks the brokers only while somebody uses
-	// it.
+	// Brokers let the console read and resume held messages. Their numbers, like backlogs and consumers, come from the
+	// records of holdfast serve.
 	Brokers []Broker
+
+	// PollQueues is [failures.Server.PollQueues] of a server in this process, with which pages ask for current numbers.
+	// It may be nil. The numbers are then as old as serve's last poll, which is usually up to 15 seconds.
+	PollQueues func(ctx context.Context, maxAge time.Duration)
 
 	// Look returns the result of the doctor's last poll. The doctor checks a broker for settings and states that lose
 	// or delay messages. Look must not block, and may be nil.
@@ -115,7 +120,7 @@ type console struct {
 	auth            *authenticator
 	teams           *teams.Index                    // finds the team that owns a queue
 	cachedSpellings atomic.Pointer[loadedSpellings] // the names by which each queue is known
-	poller          *queuePoller                    // asks the brokers
+	planEndedAt     atomic.Pointer[time.Time]       // the latest end of a plan that a page has seen, by the store's clock
 	notifier        *changeNotifier                 // tells open pages when to refresh
 	searches        runningSearches                 // those that users can follow and stop
 	reports         *reportReceiver                 // takes the reports of consumers
@@ -151,12 +156,8 @@ func handlerOf(config Config, table []route) (http.Handler, error) {
 	// Access.Check has already found that there are no errors.
 	c.teams = c.Access.indexTeams(&configErrors{})
 	c.warnOfLikelyMistakesInAccess()
-	c.poller = &queuePoller{
-		store: c.Store, brokers: c.Brokers, fallbackLook: c.Look, temporary: c.isTemporary(),
-		withFailures: map[queueKey]bool{},
-	}
 	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
-	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror, cannotWrite: c.cannotWriteIncident}
+	c.notifier = &changeNotifier{store: c.Store, lookSummary: c.lookSummary, mirror: c.Mirror, cannotWrite: c.cannotWriteIncident}
 
 	const asPage, asAPI = false, true
 	mux := http.NewServeMux()

@@ -22,10 +22,10 @@ func TestACardWithoutAnErrorHasALeadByRoleAndMask(t *testing.T) {
 	s.failMore(20, 3, broker.ReasonExhausted, failure)
 	s.awaitCounts(23, 0)
 	textFor := func(role Role, path string) string {
-		h, err := Handler(Config{
+		h, err := Handler(withServe(Config{
 			Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}},
 			Access: Access{Tokens: []Token{{Name: "person", Secret: secretOf("person"), Permission: Permission{Role: role}}}},
-		})
+		}))
 		s.must(err)
 		answer := doRequest(h, "person", http.MethodGet, path)
 		if answer.Code != http.StatusOK {
@@ -53,10 +53,10 @@ func TestACardDoesNotSumUpACopyOfAHiddenValue(t *testing.T) {
 	s.body = `{"order":%d,"diagnosis":"leukemia","type":"leukemia","step":"signoff"}`
 	s.fail(4, broker.ReasonExhausted, fingerprint.NoError+"rejected, from orders")
 	s.awaitCounts(4, 0)
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "person", Secret: secretOf("person"), Permission: Permission{Role: Operator}}}},
-	})
+	}))
 	s.must(err)
 	var page string
 	testenv.Eventually(t, time.Minute, "the card has the shared values", func() bool {
@@ -76,10 +76,10 @@ func TestACardWithoutAnErrorNamesTheRecipe(t *testing.T) {
 	letter := &broker.Message{ID: "a", Headers: map[string]any{"x-death": []any{death}}, Origin: broker.Origin{Queue: "orders"}}
 	s.must(in.Keep(t.Context(), []*broker.Stored{{Queue: "orders.dlq", DeadLettered: "rejected", Message: letter}}))
 	s.must(s.store.CatchUp(t.Context()))
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "person", Secret: secretOf("person"), Permission: Permission{Role: Operator}}}},
-	})
+	}))
 	s.must(err)
 	testenv.Eventually(t, time.Minute, "the card names the recipe", func() bool {
 		return strings.Contains(doRequest(h, "person", http.MethodGet, ordersPage).Body.String(), "#plain-clients-of-rabbitmq")

@@ -24,10 +24,10 @@ TaxError: no rate`
 
 // pageFor waits until the queue's page has the error, and returns its text.
 func (s *replaySite) pageFor(role Role) (text string) {
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "person", Secret: secretOf("person"), Permission: Permission{Role: role}}}},
-	})
+	}))
 	s.must(err)
 	testenv.Eventually(s, time.Minute, "the page has a card", func() bool {
 		page := doRequest(h, "person", http.MethodGet, ordersPage).Body.String()

@@ -31,7 +31,7 @@ func (rc *requestContext) addHeldIfCheap(list *groupList, s *snapshot) error {
 	var failedInHolds int64
 	for _, q := range s.queues {
 		failedInHolds += q.failedInHold()
-		isBilled := q.failedInHold() > 0 && !rc.poller.readsForFree(q)
+		isBilled := q.failedInHold() > 0 && !rc.readsForFree(q)
 		if isBilled || failedInHolds > maxHeldForLists {
 			list.LacksHeld = true
 		}

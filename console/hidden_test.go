@@ -211,10 +211,10 @@ func (s *hidingSite) paths(r route) (paths []string) {
 }
 
 func (s *hidingSite) checkRoutes() {
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "admin", Secret: secretOf("admin"), Permission: Permission{Role: Admin}}}},
-	})
+	}))
 	s.must(err)
 	testenv.Eventually(s, time.Minute, "the hold is shown", func() bool {
 		_, text := s.request(h, http.MethodGet, "outages", nil)

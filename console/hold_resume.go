@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -24,14 +25,21 @@ import (
 // broker's source queues, or be known to have held messages.
 func resumeHold(rc *requestContext) (actionResult, error) {
 	queue := rc.params.text("queue")
-	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool {
-		_, hasHeld := rc.poller.withHeld.Load(queueKey{b.Name, queue})
-		return b.Name == rc.params.text("broker") && (hasHeld || slices.Contains(b.sources(), queue))
-	})
-	if i < 0 || !rc.canOperate(rc.params.text("broker"), queue) {
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.params.text("broker") })
+	if i < 0 || !rc.canOperate(rc.params.text("broker"), queue) || !mayHaveHold(rc, rc.Brokers[i], queue) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", queue, rc.params.text("broker"))
 	}
+	defer rc.pollAfterMove()
 	return resumeOn(rc, rc.Brokers[i], queue)
+}
+
+func mayHaveHold(rc *requestContext, b Broker, queue string) bool {
+	if slices.Contains(b.sources(), queue) {
+		return true
+	}
+	const noHistory = 0
+	recorded, _ := rc.scopedStore.SourceQueues().Detail(rc.ctx, incident.Survey{}, rc.params.source(), noHistory) // zero for an unknown queue
+	return recorded.Held > 0 || recorded.HeldAfterLastAttempt() > 0
 }
 
 // resumeOn moves the messages in the hold queue of a source queue back into that source queue.
@@ -75,8 +83,7 @@ func resumeOn(rc *requestContext, b Broker, queue string) (actionResult, error) 
 	if err := rc.scopedStore.Record(rc.ctx, started, rc.whoAndWhy()); err != nil {
 		return actionResult{}, err
 	}
-	// The cached counts and errors of the hold are about to become wrong.
-	defer rc.poller.invalidate()
+	// The cached reads of the hold are about to become wrong.
 	defer rc.heldReads.forget()
 	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, queue, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err == nil && retrying > 0 {

@@ -42,10 +42,10 @@ func TestThePagesOfABrakedQueueSayWhatHappenedAndHowToGoOn(t *testing.T) {
 		must(intake.Keep(t.Context(), []*broker.Stored{{Message: m, Capture: c}}))
 	}
 	must(store.CatchUp(t.Context()))
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: store, Brokers: []Broker{{Name: "main", Driver: b, Queues: []string{"billing"}}}, TraceURL: "https://traces.example/{trace_id}",
 		Access: Access{Tokens: []Token{{Name: "admin", Secret: secretOf("admin"), Permission: Permission{Role: Admin}}}},
-	})
+	}))
 	must(err)
 	page := func(path string) string {
 		return html.UnescapeString(doRequest(h, "admin", http.MethodGet, path).Body.String())
@@ -54,7 +54,7 @@ func TestThePagesOfABrakedQueueSayWhatHappenedAndHowToGoOn(t *testing.T) {
 	group := broker.Fingerprint(failure)
 	for path, want := range map[string]string{
 		"outages":                            "The brake has paused 1 queue",
-		"queue?broker=main&queue=billing":    "holdfast replay group:" + group + " --set",
+		"queue?broker=main&queue=billing":    "holdfast replay queue:billing group:" + group + " --set",
 		"queues":                             ">paused<",
 		"failures":                           "the brake has paused billing",
 		"failures/" + group:                  "<h1>(IntegrityError) field currency: not an allowed value",

@@ -31,7 +31,7 @@ func showFindings(rc *requestContext) (page findingsPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	doctorPolls := rc.poller.doctorPolls()
+	doctorPolls := rc.doctorPolls()
 	showBrokerName := len(doctorPolls) > 1
 	for _, poll := range doctorPolls {
 		page.add(poll, showBrokerName)

@@ -86,9 +86,6 @@ func showGroups(rc *requestContext) (groupList, error) {
 // findUnstored describes the failed messages of f that the store does not have, such as those that are held on a
 // broker. The API returns them apart from the stored groups, whose counts stay as they are.
 func (rc *requestContext) findUnstored(s *snapshot, f failures.Filter) (*unstored.Messages, error) {
-	if _, err := s.loadStates(rc); err != nil {
-		return nil, err
-	}
 	var states []queuestate.Status
 	var failedInHolds int64
 	for _, q := range s.queues {

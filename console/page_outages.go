@@ -86,12 +86,7 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	// A notification about a paused consumer links here, and the brokers may not have answered yet. The stored states
-	// already know of the pause.
-	if _, err := s.loadStates(rc); err != nil {
-		return page, err
-	}
-	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: staleWarnings(s.queues)}
+	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: rc.cannotWriteWarnings()}
 	for _, q := range s.queues {
 		page.Held += q.Hold.Held
 		if q.Ready >= 0 {
@@ -130,7 +125,7 @@ func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
 // countRetryingByDoctor counts the messages in the delay queues that the doctor has seen. That works only on RabbitMQ.
 // The count is not by source queue, so it is 0 for a user who sees only some queues.
 func (rc *requestContext) countRetryingByDoctor() (n int64) {
-	for _, poll := range rc.poller.doctorPolls() {
+	for _, poll := range rc.doctorPolls() {
 		if poll.Facts == nil || poll.Facts.RabbitMQ == nil || !rc.scopedStore.Whole() {
 			continue
 		}

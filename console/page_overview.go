@@ -28,7 +28,7 @@ type overviewPage struct {
 	Held     int64           `json:"held"`           // the messages in all Outages
 	Idle     []queueStatus   `json:"idle,omitempty"` // have messages and no consumer; the most messages first
 	Queues   []queueStatus   `json:"queues"`
-	Troubles []string        `json:"troubles,omitempty"` // why the store or the brokers' numbers may be incomplete
+	Troubles []string        `json:"troubles,omitempty"` // why the store may be incomplete
 	Status   failures.Status `json:"status"`
 
 	// FailedCount counts the failed messages of all queues, in the store and on the brokers. HeldFailed of them are
@@ -158,22 +158,20 @@ func (page overviewPage) Unknown() []queueStatus {
 func showOverview(rc *requestContext) (page overviewPage, err error) {
 	// Both calls use the last poll of the brokers, and a new one may end between them. In this order, the snapshot is
 	// not older than untaken, and so has its queues.
-	untaken := rc.poller.untaken(rc.scopedStore)
+	untaken := rc.untaken(rc.scopedStore)
 	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
-	troubles := append(rc.storeWarnings(&status), staleWarnings(s.queues)...)
-	page = overviewPage{Troubles: troubles, Status: status, Whole: rc.scopedStore.Whole()}
-	page.Incidents, err = s.loadStates(rc)
-	if err != nil {
-		return page, err
+	page = overviewPage{Troubles: rc.storeWarnings(&status), Status: status, Whole: rc.scopedStore.Whole()}
+	for _, inc := range s.incidents {
+		page.Incidents = append(page.Incidents, inc.Incident)
 	}
 	page.Queues = s.queues
 	page.shownIncidents = s.incidents
 	page.Outages = groupOutages(s.queues, status.At)
-	page.Unwatched = rc.poller.unwatchedNotes(rc.scopedStore)
-	page.OnlyWatches = rc.poller.onlyWatches()
+	page.Unwatched = rc.unwatchedNotes(rc.scopedStore)
+	page.OnlyWatches = rc.onlyWatches()
 	page.Retrying = s.countRetrying(rc)
 	page.Untaken = untaken
 	page.FailedCount = s.failedInAll(page.Untaken)

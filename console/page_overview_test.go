@@ -6,27 +6,27 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // A service that is down leaves no failures, and its queue may not be among the few that the overview lists.
 func TestTheOverviewNamesAQueueThatNobodyConsumes(t *testing.T) {
 	t.Parallel()
-	b, queues := membroker.New(), strings.Fields("a b c d e f g h shipping")
-	t.Cleanup(func() { _ = b.Close() })
-	for _, name := range queues {
-		b.DeclareQueue(name)
+	c := newConfig(t)
+	var poll incident.Survey
+	for _, name := range strings.Fields("shipping a b c d e f g h") {
+		poll.Queues = append(poll.Queues, incident.Queue{Source: incident.Source{Broker: "main", Queue: name}, MaxWait: time.Second})
 	}
-	for range 3 {
-		if err := b.Publish(t.Context(), broker.Target{Queue: "shipping"}, &broker.Message{}); err != nil {
-			t.Fatal(err)
-		}
+	poll.Queues[0].Ready = 3
+	h, err := Handler(c)
+	if err != nil {
+		t.Fatal(err)
 	}
-	h := newHandler(t, Broker{Name: "main", Driver: b, Queues: queues})
 	page := func(who, path string) string { return doRequest(h, who, http.MethodGet, path).Body.String() }
-	testenv.Eventually(t, time.Minute, "the broker's numbers", func() bool { return strings.Contains(page("reader", "outages"), "watches 9 queues") })
+	testenv.Eventually(t, time.Minute, "the wait is too long", func() bool {
+		return c.Store.SourceQueues().Record(t.Context(), poll) == nil && strings.Contains(page("reader", "api/v1/queues"), `"due":true`)
+	})
 	for _, want := range []string{"<title>Nobody consumes shipping", "<h1>Nobody consumes shipping, and 3 messages wait in it", "<b>3</b>", "Check the consumer of shipping"} {
 		if !strings.Contains(page("reader", ""), want) {
 			t.Errorf("the overview does not say %q", want)

@@ -72,7 +72,7 @@ func parkByHand(rc *requestContext) (parkPage, error) {
 	page, err := rc.runParker(parking.Parker.Park)
 	page.WasParkRequest = true
 	if page.Parked > 0 { // what the console has cached about the queue is now wrong
-		rc.poller.invalidate()
+		rc.pollAfterMove()
 		rc.suspects.Delete(page.Source)
 		rc.heldReads.forget()
 		if rc.Mirror != nil {
@@ -177,7 +177,7 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 		lifetime = shortReadLifetime
 	}
 	if time.Since(lastCheck.at) > lifetime {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), brokerTimeout)
 		defer cancel()
 		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
 		const noObservation = 0

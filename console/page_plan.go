@@ -475,8 +475,8 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 		if !hasRecentResult {
 			continue
 		}
-		if isNew := rc.poller.recordPlanEnd(p); isNew {
-			rc.poller.invalidate()
+		if rc.isNewPlanEnd(p) {
+			rc.pollAfterMove()
 			rc.heldReads.forget()
 		}
 	}

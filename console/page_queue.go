@@ -123,34 +123,34 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 			return page, err
 		}
 	}
-	polled := rc.poller.queues(status.Backlogs, rc.scopedStore)
-	survey := rc.poller.survey(polled)
+	rc.askForPoll(rc.ctx, maxRecordAge, pollWait)
+	listed := rc.listQueues(status.Backlogs, rc.scopedStore)
+	survey := rc.survey(listed)
 	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, survey, source, chartLength)
 	if err != nil {
 		return page, err
 	}
-	rc.withdrawGoodState(&page.Status)
+	q := unknownQueue(queueKey{source.Broker, source.Queue})
+	if i := slices.IndexFunc(listed, func(q queueStatus) bool { return q.source() == source }); i >= 0 {
+		q = listed[i]
+	}
+	s := &snapshot{queues: []queueStatus{q}, storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
+	s.addState(rc, &s.queues[0], &page.Status, &status)
 	page.Warnings = append(rc.cannotWriteWarnings(), page.Warnings...)
 	page.Failed = countStored(rc, &page.Status, source, status.Backlogs)
-	rc.failedInStore(status.Backlogs).Count(&page.Status) // updates Status.Failed, which may be older than a replay
 	page.AllFailed = page.Status.Failed
-	rc.poller.noteHolding(&page.Status)
 	page.MayOperate = rc.canOperate(source.Broker, source.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
-	page.OnlyWatches = rc.poller.onlyWatches()
+	page.OnlyWatches = rc.onlyWatches()
 	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, survey, source.Queue)
 	page.addIncidents(overview.Incidents)
 	if rc.scopedStore.Whole() {
-		page.Doctor = new(reportOn(source, rc.poller.doctorPolls()))
+		page.Doctor = new(reportOn(source, rc.doctorPolls()))
 	}
 	if err != nil || rc.isAPI {
 		return page, err
 	}
-	polledQueue := unknownQueue(queueKey{source.Broker, source.Queue})
-	if i := slices.IndexFunc(polled, func(q queueStatus) bool { return q.source() == source }); i >= 0 {
-		polledQueue = polled[i]
-	}
-	err = page.addHTMLOnlyFields(rc, &status, polledQueue, chartLength)
+	err = page.addHTMLOnlyFields(rc, &status, s, chartLength)
 	return page, err
 }
 
@@ -166,13 +166,12 @@ func countStored(rc *requestContext, s *queuestate.Status, source incident.Sourc
 	return n
 }
 
-// addHTMLOnlyFields adds what the API leaves out. polledQueue is what this console has heard from the broker, and
-// length is the time that the chart covers.
-func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.Status, polledQueue queueStatus, length time.Duration) error {
-	if polledQueue.AnsweredAt.IsZero() { // use the backlog that serve has stored
-		polledQueue.Ready = page.Backlog
+// addHTMLOnlyFields adds what the API leaves out. s has only this queue, and length is the time that the chart covers.
+func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.Status, s *snapshot, length time.Duration) error {
+	if err := s.loadAdvisor(rc, status); err != nil {
+		return err
 	}
-	page.Hold = polledQueue.Hold
+	page.Hold = s.queues[0].Hold
 	page.dropRepeatedFindings()
 	page.Resumed = rc.params.number("resumed")
 	pauses, err := loadPauses(rc, &page.Status, timeSpan{status.At.Add(-length), status.At})
@@ -181,7 +180,7 @@ func (page *queuePage) addHTMLOnlyFields(rc *requestContext, status *failures.St
 	}
 	page.Chart = newHistoryChart(&page.Detail, pauses, status.At, length)
 	page.Chart.choose(rc.params.text("chart"), page.WaitIsProblem())
-	if err := page.addErrors(rc, status, polledQueue); err != nil {
+	if err := page.addErrors(rc, status, s); err != nil {
 		return err
 	}
 	if rc.params.flag("retrying") || page.lacksErrorText() {
@@ -289,7 +288,7 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 		i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == source.Broker })
 		// During a pause the backlog grows and ages. The store checks that against the queue's limits, such as a TTL.
 		if action == queuestate.Pause && i >= 0 && rc.canOperate(source.Broker, source.Queue) {
-			ctx, cancel := context.WithTimeout(rc.ctx, pollTimeout)
+			ctx, cancel := context.WithTimeout(rc.ctx, brokerTimeout)
 			defer cancel()
 			change.Limits = queues.GatherForPause(ctx, rc.Brokers[i].Driver, rc.Brokers[i].Rules, source.Queue)
 		}

@@ -40,16 +40,13 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	if _, err := s.loadStates(rc); err != nil {
-		return page, err
-	}
 	page = queuesPage{Queues: s.queues, Places: status.Places}
-	page.Warnings = slices.Concat(rc.cannotWriteWarnings(), staleWarnings(s.queues), rc.poller.unwatchedNotes(rc.scopedStore))
+	page.Warnings = slices.Concat(rc.cannotWriteWarnings(), rc.unwatchedNotes(rc.scopedStore))
 	if err := rc.loadNewGroupTitles(s); err != nil {
 		return page, err
 	}
 	page.List = newQueueList(&rc.params, s.queues)
-	page.OnlyWatches = rc.poller.onlyWatches()
+	page.OnlyWatches = rc.onlyWatches()
 	isCopyOfOneBroker := rc.isTemporary() && len(rc.Brokers) == 1
 	if isCopyOfOneBroker && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
 		page.ParkFormBroker = rc.Brokers[0].Name
@@ -72,7 +69,7 @@ func (page queuesPage) HasUndrainedQueue() bool {
 }
 
 // loadNewGroupTitles gives the row of a failing queue the title of a group of its stored messages that is new, back or
-// growing. It reads no held messages, because a row takes their error from the poller's example.
+// growing. It reads no held messages, because a row takes their error from the example of serve's count.
 func (rc *requestContext) loadNewGroupTitles(s *snapshot) error {
 	if rc.isAPI || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
 		return nil

@@ -59,7 +59,7 @@ func newReplaySite(t *testing.T) *replaySite {
 	running.Go(func() { _ = server.Run(ctx) })
 	t.Cleanup(running.Wait)
 	t.Cleanup(stop)
-	s.console, err = Handler(Config{Access: allLocalUsers, Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}}})
+	s.console, err = Handler(withServe(Config{Access: allLocalUsers, Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}}}))
 	s.must(err)
 	return s
 }

@@ -56,7 +56,7 @@ func (s *replaySite) startCopy(driver siteDriver, policy *failures.Policy) {
 		status, err := s.store.Status(s.Context())
 		return err == nil && status.ReplaysHeld && !m.Status().Reading
 	})
-	s.console, err = Handler(Config{Access: allLocalUsers, Store: s.store, Mirror: m, Brokers: []Broker{{Name: "main", Driver: driver, Queues: []string{"orders"}}}})
+	s.console, err = Handler(withServe(Config{Access: allLocalUsers, Store: s.store, Mirror: m, Brokers: []Broker{{Name: "main", Driver: driver, Queues: []string{"orders"}}}}))
 	s.must(err)
 }
 

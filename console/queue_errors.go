@@ -71,8 +71,8 @@ type unreadHeld struct {
 	LeftOut    []failures.HeldLeftOut // what a read has left out, and why
 }
 
-// addErrors fills page.Errors. polledQueue is what this console has heard from the broker.
-func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, polledQueue queueStatus) error {
+// addErrors fills page.Errors. s has only this queue.
+func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, s *snapshot) error {
 	errs := &page.Errors
 	errs.Filter = rc.failedFilter(&page.Status)
 	if rc.Mirror != nil {
@@ -85,25 +85,19 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 		isSelectedByFilter := letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 		return isSelectedByFilter
 	})
-	polledQueue.useReportedReleases(&page.Status)
-	s, err := newSnapshot(rc, status, []queueStatus{polledQueue})
-	if err != nil {
-		return err
-	}
 	stored, err := rc.scopedStore.Groups.NewFirst(rc.ctx, errs.Filter, maxErrorCards)
 	if err != nil {
 		return err
 	}
 	groups := newGroupList(s.advisor, errs.Filter, stored)
 	rc.addSplitValues(groups.Failures)
-	polledQueue.Status = &page.Status
-	held := errs.readHold(rc, polledQueue, &status.Policy)
+	held := errs.readHold(rc, s.queues[0], &status.Policy)
 	if err := rc.addHeld(&groups, s.advisor, held.HeldCount); err != nil {
 		return err
 	}
 	// The heading's count comes from the queue's state, which estimates the failed held messages from a sample, and may
 	// be older than the cards. A complete read is exact. So the heading takes its number, and agrees with the cards.
-	if held.hasAllOf(polledQueue.failedInHold()) {
+	if held.hasAllOf(s.queues[0].failedInHold()) {
 		page.FailedParts.InHold = queues.CountFailed(held.Total)
 		s.storedFailures.Count(&page.Status) // computes Status.Failed anew
 		page.AllFailed = page.Status.Failed
@@ -119,7 +113,7 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, po
 // waits for the user to ask, with the parameter "read".
 func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held heldRead) {
 	inHold := q.failedInHold()
-	if inHold > 0 && !rc.poller.readsForFree(q) && !rc.params.flag("read") {
+	if inHold > 0 && !rc.readsForFree(q) && !rc.params.flag("read") {
 		e.UnreadHeld = unreadHeld{Count: inHold, Error: q.Hold.Error, OffersRead: true}
 		e.Count = inHold
 		return held

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,34 +15,24 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// holdingBroker has the held messages of orders, and counts the requests for them.
+// holdingBroker has the held messages of orders.
 type holdingBroker struct {
 	*membroker.Broker
 	held     []*broker.Stored
 	holdErr  error
-	latency  time.Duration
-	billed   bool
+	unpolled bool // no serve has asked about it yet
 	kind     string
-	requests atomic.Int64
 }
 
-func (b *holdingBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	b.requests.Add(1)
-	d := broker.Depth{Consumers: 1, Approximate: b.billed, Blind: b.billed}
+func (b *holdingBroker) Depth(_ context.Context, queue string) (broker.Depth, error) {
+	d := broker.Depth{Consumers: 1}
 	if queue != b.HoldPlace("orders") {
 		return d, nil
-	}
-	if b.latency > 0 {
-		time.Sleep(b.latency)
-	}
-	if b.billed {
-		readcost.Supply(ctx, queue, readcost.Fixed{Counting: readcost.AlwaysCounts, CountsAttempts: true, Kind: readcost.OwnQueue})
 	}
 	d.Messages = len(b.held)
 	d.Consumers = 0
@@ -55,7 +44,6 @@ func (b *holdingBroker) BrokerKind() (kind, virtualHost string) { return b.kind,
 func (b *holdingBroker) Sift(
 	ctx context.Context, _ string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {
-	b.requests.Add(1)
 	for _, m := range b.held[:min(o.Limit, len(b.held))] {
 		sum.Seen++
 		if _, err := pick(ctx, m); err != nil {
@@ -101,10 +89,14 @@ func consoleAndStoreOfOrders(t *testing.T, b *holdingBroker, stored int) (page f
 		intake, intakeErr := store.Intake(t.Context(), "main", "orders.parked")
 		err = errors.Join(intakeErr, intake.Keep(t.Context(), failedOrders(stored, 5, broker.ReasonExhausted)), store.CatchUp(t.Context()))
 	}
-	h, handlerErr := Handler(Config{
+	config := Config{
 		Store: store, Brokers: []Broker{{Name: "main", Driver: b, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "reader", Secret: secretOf("reader"), Permission: Permission{Role: Reader}}}},
-	})
+	}
+	if !b.unpolled {
+		config = withServe(config)
+	}
+	h, handlerErr := Handler(config)
 	if err := errors.Join(err, handlerErr); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +138,7 @@ func TestEachPageHasTheSameNumberOfFailedMessages(t *testing.T) {
 
 func TestNoPageGivesTheAllClearWithoutACountOfHeldMessages(t *testing.T) {
 	t.Parallel()
-	for name, b := range map[string]*holdingBroker{"not yet": {latency: 8 * time.Second}, "never": {holdErr: broker.ErrUnsupported}} {
+	for name, b := range map[string]*holdingBroker{"not yet": {unpolled: true}, "never": {holdErr: broker.ErrUnsupported}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				wantOnPages(t, consoleOfOrders(t, b, 0), map[string]string{
@@ -169,23 +161,7 @@ func TestTheOverviewGivesNoAllClearBeforeServeHasListedTheQueues(t *testing.T) {
 	}
 }
 
-func TestAnOpenPageSparesABrokerThatBillsEachRequest(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		b := &holdingBroker{billed: true, held: failedOrders(9, 5, "")}
-		page := consoleOfOrders(t, b, 1)
-		const polls = 10
-		for range polls {
-			wantOnPages(t, page, map[string]string{"queues": "10 failed"})
-			time.Sleep(pollInterval + time.Second)
-		}
-		if n := b.requests.Load(); n > polls+1 { // two counts in every other poll, and one read
-			t.Errorf("%d requests in %d polls", n, polls)
-		}
-	})
-}
-
-// The console polls only orders. It knows of the queue mail, and of its held messages, from what a server has stored.
+// The console's configuration names only orders.
 func TestAPageAsksBeforeItReadsAHoldOnSQSThatItHasNotPolled(t *testing.T) {
 	t.Parallel()
 	for kind, wantsOffer := range map[string]bool{"Amazon SQS": true, "NATS": false} {

@@ -1,15 +1,11 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
@@ -35,35 +31,19 @@ func TestAServeThatOnlyWatchesBlamesNobodyForOldDeadLetters(t *testing.T) {
 	}
 }
 
-type countingBroker struct {
-	*membroker.Broker
-	questions atomic.Int64
-}
-
-func (b *countingBroker) Depth(context.Context, string) (broker.Depth, error) {
-	b.questions.Add(1)
-	return broker.Depth{Consumers: 1}, nil
-}
-
-func TestTwoThousandQueuesTakeNoMoreQuestionsThanFiveHundred(t *testing.T) {
+func TestTheOverviewOfTwoThousandQueuesIsShort(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		ask := func(n int) int64 {
-			b := &countingBroker{Broker: membroker.New()}
-			defer func() { _ = b.Close() }()
-			var names []string
-			for i := range n {
-				names = append(names, fmt.Sprint("queue", i))
-			}
-			page := doRequest(newHandler(t, Broker{Name: "main", Driver: b, Queues: names}), "reader", http.MethodGet, "").Body.String()
-			synctest.Wait()
-			if !strings.Contains(page, "queues is unknown") || len(page) > 30_000 {
-				t.Errorf("without a server, the overview of %d queues has %d bytes: %.300s", n, len(page), page)
-			}
-			return b.questions.Load()
-		}
-		if few, many := ask(500), ask(2000); few == 0 || many > few {
-			t.Errorf("%d questions, and then %d", few, many)
-		}
-	})
+	b := membroker.New()
+	t.Cleanup(func() { _ = b.Close() })
+	var names []string
+	for i := range 2000 {
+		names = append(names, fmt.Sprint("queue", i))
+	}
+	h, err := Handler(newConfig(t, Broker{Name: "main", Driver: b, Queues: names}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if page := doRequest(h, "reader", http.MethodGet, "").Body.String(); !strings.Contains(page, "queues is unknown") || len(page) > 30_000 {
+		t.Errorf("without a server, it has %d bytes: %.300s", len(page), page)
+	}
 }

@@ -23,7 +23,7 @@ func TestQueuePage_has_the_doctors_report_only_for_those_who_see_all_queues(t *t
 		config.Brokers = []Broker{s.newBroker("north", "tasks")}
 		config.Brokers[0].Look = func() Look { return own }
 		var err error
-		s.handler, err = Handler(config)
+		s.handler, err = Handler(withServe(config))
 		s.must(err)
 		response := s.ask(user, http.MethodGet, path+"queue", url.Values{"broker": {"north"}, "queue": {"tasks"}})
 		if response.Code != http.StatusOK {

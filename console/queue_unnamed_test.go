@@ -61,10 +61,10 @@ func pageOfStoredLetters(t *testing.T, place string, letters []*broker.Stored) s
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: store, Brokers: []Broker{{Name: "main", Driver: b, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "operator", Secret: secretOf("operator"), Permission: Permission{Role: Operator}}}},
-	})
+	}))
 	if err := errors.Join(err, intake.Keep(t.Context(), letters), store.CatchUp(t.Context())); err != nil {
 		t.Fatal(err)
 	}

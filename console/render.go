@@ -165,7 +165,7 @@ func addNavigation(rc *requestContext, data *templateData) {
 	if rc.storeFor(Reader).Whole() {
 		data.AllQueues = true
 		data.HasOutbox = rc.Outbox != nil
-		data.Findings = rc.poller.countFindings()
+		data.Findings = rc.countFindings()
 	}
 }
 

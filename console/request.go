@@ -28,7 +28,7 @@ import (
 
 // requestContext is the state of one HTTP request. Each handler gets it, under the name rc.
 //
-// It embeds the [console], and so the [Config]. Thus rc.Store, rc.Brokers, rc.Mirror and rc.poller are shared by all
+// It embeds the [console], and so the [Config]. Thus rc.Store, rc.Brokers and rc.Mirror are shared by all
 // requests, and are not limited to the user's queues. Most handlers use scopedStore instead.
 type requestContext struct {
 	*console

@@ -37,7 +37,7 @@ var testTokens = []Token{
 
 func secretOf(name string) string { return strings.Repeat("0", minTokenLength) + name }
 
-func newHandler(t *testing.T, brokers ...Broker) http.Handler {
+func newConfig(t *testing.T, brokers ...Broker) Config {
 	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,11 @@ func newHandler(t *testing.T, brokers ...Broker) http.Handler {
 		token.Secret = secretOf(token.Name)
 		c.Access.Tokens = append(c.Access.Tokens, token)
 	}
-	h, err := Handler(c)
+	return c
+}
+
+func newHandler(t *testing.T, brokers ...Broker) http.Handler {
+	h, err := Handler(withServe(newConfig(t, brokers...)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,10 +103,10 @@ func (s *secretSite) await(what string, done func(failures.Status) bool) (status
 
 // checkPages reads all that shows an error or a body without an entry in the audit log.
 func (s *secretSite) checkPages(more ...string) {
-	h, err := Handler(Config{
+	h, err := Handler(withServe(Config{
 		Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.driver, Queues: []string{"orders"}}},
 		Access: Access{Tokens: []Token{{Name: "admin", Secret: secretOf("admin"), Permission: Permission{Role: Admin}}}},
-	})
+	}))
 	s.must(err)
 	testenv.Eventually(s, time.Minute, "the hold is shown", func() bool {
 		_, text := s.request(h, http.MethodGet, "api/v1/queues", nil)

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
@@ -14,15 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// snapshot is what one request knows about the user's queues. It begins with the brokers' numbers and the store's
-// counts. [snapshot.loadStates] adds each queue's state, such as "stuck" or "failing".
+// snapshot is what one request knows about the user's queues: the store's counts, and each queue's state, such as "stuck"
+// or "failing", from serve's records.
 type snapshot struct {
 	queues         []queueStatus
 	advisor        *advice.Advisor // says what to do about a group of failed messages, such as to replay it
 	storedFailures *contents.Kept  // the failed messages that the store has now
 	policy         failures.Policy // the store's settings, such as the values to hide
 
-	incidents []overviewIncident // set by loadStates
+	// Both queues and incidents begin with those of the user's own teams, and then with the most urgent.
+	incidents []overviewIncident
 }
 
 // loadSnapshot returns a snapshot of all the user's queues, and the store's status from which it is built.
@@ -31,7 +31,7 @@ func (rc *requestContext) loadSnapshot() (*snapshot, failures.Status, error) {
 	if err != nil {
 		return nil, status, err
 	}
-	s, err := newSnapshot(rc, &status, rc.poller.queues(status.Backlogs, rc.scopedStore))
+	s, err := newSnapshot(rc, &status, rc.listQueues(status.Backlogs, rc.scopedStore))
 	return s, status, err
 }
 
@@ -39,22 +39,30 @@ func (rc *requestContext) loadSnapshot() (*snapshot, failures.Status, error) {
 // message's page. status need not have its Backlogs.
 func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.Summary) (*snapshot, error) {
 	if m.State != failures.Waiting { // a plan has dealt with it, so it gets no advice
-		return newSnapshot(rc, status, nil)
+		s := &snapshot{storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
+		return s, s.loadAdvisor(rc, status)
 	}
 	ofQueue := rc.scopedStore.WithinSources(func(source failures.Source) bool { return source.Broker == m.Broker && source.Queue == m.Queue })
-	// The empty backlog makes the poller list the queue, even if it is not a known source queue.
-	return newSnapshot(rc, status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, ofQueue))
+	// The empty backlog lists the queue, even if it is not a known source queue.
+	return newSnapshot(rc, status, rc.listQueues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, ofQueue), m.Queue)
 }
 
-func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
-	s := &snapshot{queues: queues, storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
-	if err := s.loadStatesOfBackloggedQueues(rc); err != nil {
+// newSnapshot adds the states to the listed queues. If there are names, it loads only those of the queues with these
+// names.
+func newSnapshot(rc *requestContext, status *failures.Status, listed []queueStatus, names ...string) (*snapshot, error) {
+	s := &snapshot{queues: listed, storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
+	rc.askForPoll(rc.ctx, maxRecordAge, pollWait)
+	if err := s.loadStates(rc, status, names); err != nil {
 		return nil, err
 	}
+	return s, s.loadAdvisor(rc, status)
+}
+
+func (s *snapshot) loadAdvisor(rc *requestContext, status *failures.Status) error {
 	advisor, err := advice.Load(rc.ctx, rc.scopedStore, status)
 	advisor.Queues = adviceQueues(s.queues)
 	s.advisor = &advisor
-	return s, err
+	return err
 }
 
 func adviceQueues(queues []queueStatus) []advice.Queue {
@@ -68,28 +76,17 @@ func adviceQueues(queues []queueStatus) []advice.Queue {
 	return all
 }
 
-// The store judges each queue's state, such as "stuck" or "failing". It uses the records of holdfast serve, and what
-// this console has just heard from the brokers.
-//
-// This section adds the states and the incidents to a [snapshot]. Start with [snapshot.loadStates].
-
-// survey collects, for the store, what this console has just heard from the brokers and the doctor. Outdated numbers
-// count as unknown.
-func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
+// survey has what the store needs beside its records to judge the queues: the listed ones, so that a queue which serve
+// has not polled gets the state "unknown", and the doctor's minor findings, which serve does not store. It has no numbers.
+func (c *console) survey(listed []queueStatus) incident.Survey {
 	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}}
-	for _, q := range polled {
-		if q.Name == "" { // the row for the messages that do not say in which queue they have failed
-			continue
-		}
-		if time.Since(q.AnsweredAt) <= pollStaleAge {
-			survey.Queues = append(survey.Queues, q.asIncidentQueue())
-		} else {
-			unknown := unknownQueue(queueKey{q.Broker, q.Name})
-			unknown.isKnownSource = q.isKnownSource
-			survey.Queues = append(survey.Queues, unknown.asIncidentQueue())
+	for _, q := range listed {
+		if q.Name != "" { // that row is for the messages that do not say in which queue they have failed
+			const unknown = incident.Unknown
+			survey.Queues = append(survey.Queues, incident.Queue{Source: q.source(), Ready: unknown, Consumers: unknown, Held: unknown, Guessed: !q.isKnownSource})
 		}
 	}
-	for _, poll := range p.doctorPolls() {
+	for _, poll := range c.doctorPolls() {
 		survey.Listings = append(survey.Listings, poll.listing())
 		if poll.Facts != nil && poll.Err == nil {
 			survey.Findings[poll.Broker] = findings.Of(poll.Report, poll.VHost)
@@ -106,11 +103,9 @@ func (l Look) listing() incident.Listing {
 	return listing
 }
 
-// loadStates gives the snapshot's queues their states, adds the queues that only serve knows, and returns the
-// incidents. If there are names, it covers only those queues. Afterwards, the queues and the returned incidents both
-// begin with those of the user's own teams.
-func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.Incident, error) {
-	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, rc.poller.survey(s.queues), names...)
+// loadStates gives the snapshot's queues their states, adds the queues that only serve knows, and loads the incidents.
+func (s *snapshot) loadStates(rc *requestContext, status *failures.Status, names []string) error {
+	overview, err := rc.scopedStore.SourceQueues().Overview(rc.ctx, rc.survey(s.queues), names...)
 	position := map[incident.Source]int{} // in s.queues
 	for i, q := range s.queues {
 		position[q.source()] = i
@@ -122,34 +117,31 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			s.queues = append(s.queues, queueStatus{Broker: state.Broker, Name: state.Queue})
 			position[state.Source] = i
 		}
-		q := &s.queues[i]
-		// Where this console has no numbers from the broker, it uses those that serve has stored.
-		if q.AnsweredAt.IsZero() {
-			q.Consumers = state.Consumers
-			q.Ready = state.Backlog
-		}
-		if !q.Hold.counted {
-			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
-		}
-		rc.withdrawGoodState(&state)
-		s.storedFailures.Count(&state) // updates state.FailedCount, which may be older than a replay
-		q.FailedCount = state.FailedCount
-		rc.poller.noteHolding(&state) // so that the next poll prefers a queue with held messages
-		q.incidents = nil             // an earlier call may have set them
-		q.Status = &state
-		q.BrakedBy = state.BrakedBy
-		q.useReportedReleases(&state)
+		s.addState(rc, &s.queues[i], &state, status)
 	}
+	teamRank := ownTeamsFirst(rc)
 	if rc.cannotWrite != nil {
 		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.cannotWrite)
 	}
 	s.assignIncidents(overview.Incidents, position)
-	teamRank := ownTeamsFirst(rc)
-	slices.SortStableFunc(s.queues, func(a, b queueStatus) int {
-		return cmp.Or(teamRank(a.source())-teamRank(b.source()), compareUrgency(&a, &b))
+	slices.SortFunc(s.queues, func(a, b queueStatus) int {
+		return cmp.Or(
+			teamRank(a.source())-teamRank(b.source()), compareUrgency(&a, &b),
+			cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(b.Hold.Held, a.Hold.Held), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Broker, b.Broker),
+		)
 	})
-	slices.SortStableFunc(overview.Incidents, func(a, b incident.Incident) int { return teamRank(a.Sources...) - teamRank(b.Sources...) })
-	return overview.Incidents, err
+	slices.SortStableFunc(s.incidents, func(a, b overviewIncident) int { return teamRank(a.Sources...) - teamRank(b.Sources...) })
+	return err
+}
+
+// addState brings a queue's recorded state up to date with the store, and gives it to q.
+func (s *snapshot) addState(rc *requestContext, q *queueStatus, state *queuestate.Status, status *failures.Status) {
+	rc.withdrawGoodState(state)
+	s.storedFailures.Count(state) // updates state.FailedCount, which may be older than a replay
+	q.takeState(state)
+	if q.Hold.Held > 0 {
+		q.Hold.Error = rc.heldErrorOf(state.Source, status)
+	}
 }
 
 // overviewIncident is an incident as the overview shows it.
@@ -208,30 +200,6 @@ func ownTeamsFirst(rc *requestContext) func(...incident.Source) int {
 	}
 }
 
-// useReportedReleases sets the releases, or versions, of the queue's service from its consumers' reports. It does
-// nothing unless all consumers report, since a silent one may still run the release that fails.
-func (q *queueStatus) useReportedReleases(state *queuestate.Status) {
-	if len(state.Releases) > 0 && int64(state.Reporting) >= state.Consumers {
-		q.Releases = state.Releases
-		q.releasesAt = time.Now().Add(-queuestate.SilentAfter) // a report may be that old
-	}
-}
-
-// loadStatesOfBackloggedQueues loads the states of the queues that have a backlog. The advice on failed messages needs
-// to know whether the brake has stopped such a queue. The brake pauses a consumer when most messages fail.
-func (s *snapshot) loadStatesOfBackloggedQueues(rc *requestContext) (err error) {
-	var names []string
-	for _, q := range s.queues {
-		if q.Ready > 0 {
-			names = append(names, q.Name)
-		}
-	}
-	if len(names) > 0 {
-		_, err = s.loadStates(rc, names...)
-	}
-	return err
-}
-
 // A queue's state counts its failed messages as of the last poll of holdfast serve. A replay may have removed some
 // since. So pages count again, with what the store has now. Package contents does the sums.
 
@@ -259,7 +227,7 @@ func countMissingFromCopy(q failures.MirrorQueue) int {
 }
 
 // failedInAll counts the failed messages of all the user's queues, also in the failure queues that the store does not
-// take. Call it after [snapshot.loadStates].
+// take.
 func (s *snapshot) failedInAll(untaken untakenQueues) queues.FailedCount {
 	var states []*queuestate.Status
 	for _, q := range s.queues {

@@ -20,6 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -86,9 +88,14 @@ func newTeamSite(t *testing.T) *teamSite {
 		s.work(team)
 		s.addReplica(team)
 	}
-	testenv.Eventually(t, time.Minute, "the brokers have answered", func() bool { // advice depends on that
-		return strings.Contains(s.ask("root", http.MethodGet, apiPrefix+"queues", nil).Body.String(), "answered_at")
-	})
+	// Advice depends on the brokers' numbers. One poll that stays current keeps the states from changing during a test.
+	var poll incident.Survey
+	for _, b := range s.config.Brokers {
+		for _, queue := range b.Queues {
+			poll.Queues = append(poll.Queues, incident.Queue{Source: incident.Source{Broker: b.Name, Queue: queue}, HeldFailed: &queues.FailedCount{}, Every: time.Hour})
+		}
+	}
+	s.must(s.store.SourceQueues().Record(t.Context(), poll))
 	return s
 }
 

@@ -138,7 +138,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.whileDue(ctx, task{name: "reading holds"}, holdAnswerInterval, func(w pendingWork) bool { return w.holdRequests }, s.scheduler.answerHoldRequests)
 	})
 	every(notifyPollInterval, taskAnnounce.name, s.incidents.announce)
-	every(queuePollInterval, taskWatchQueues.name, s.incidents.watchQueues)
+	every(0, taskWatchQueues.name, s.pollWhenDue)
 	every(time.Minute, "expiring plans and news", s.store.Expire)
 	every(time.Minute, "identifying the database", s.restores.acceptStorage)
 	if s.store.db.Standbys.Possible() {

@@ -24,6 +24,7 @@ type incidentWatcher struct {
 	texts     *notificationTexts
 
 	pollBrokers func(context.Context, []incident.Source) incident.Survey // from [Server.WatchQueues]; may be nil
+	pace        *pollPace
 
 	// watchQueues stores these. Each is nil until then.
 	sourcesWithFailures atomic.Pointer[[]incident.Source]        // see [sourcesOfFailures]
@@ -40,6 +41,7 @@ type incidentWatcher struct {
 func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker, logger *slog.Logger) *incidentWatcher {
 	w := &incidentWatcher{
 		db:    db,
+		pace:  newPollPace(),
 		texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL},
 		clock: func(t *tx) time.Time { return t.Now },
 	}

@@ -134,10 +134,12 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 		if seen.Unreachable[source.Broker] && !q.Track.AskedAt.IsZero() && q.Track.Trouble != incident.Deleted {
 			q.Track.AskedAt = now
 			q.Track.Trouble = incident.Unreachable
+			q.Track.Error = ""
 		}
 	}
 	for _, polled := range seen.Queues {
 		q := all.of(polled.Source)
+		polled.Error = sanitize(polled.Error, maxNote)
 		polled.DeadLetters = deadLetters.of(q, polled.IsNew)
 		minute := q.Observe(polled, deadLetters.stored[polled.Source].Messages, now)
 		if !minute.IsEmpty() {
@@ -161,15 +163,18 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		var noBrakes incident.Brakes
 		status, _ := q.Judge(noBrakes, now)
 		contents.CountAsPolled(&status) // sets status.Failed from the last poll
-		// Shown and ShownFailed are the state and the count as of the last save.
+		// Shown, ShownFailed and ShownCounts are as of the last save. The backlog does not count, because it changes all
+		// the time in a queue that is well.
+		counts := [2]int64{status.Consumers, status.Hold.Messages}
 		staysWell := status.State.Well() && q.Track.Shown.Well() // as from flowing to idle
 		stateChanged := status.State != q.Track.Shown && !staysWell
 		alarmBegins := q.Track.Alarm.Since.Equal(now)
-		if stateChanged || alarmBegins || status.Failed != q.Track.ShownFailed {
+		if stateChanged || alarmBegins || status.Failed != q.Track.ShownFailed || counts != q.Track.ShownCounts {
 			consoleNeedsUpdate = true
 		}
 		q.Track.Shown = status.State
 		q.Track.ShownFailed = status.Failed
+		q.Track.ShownCounts = counts
 		rows = append(rows, []any{source.Queue, source.Broker, t.EncodeRecord(q.Track)})
 	}
 	t.Exec(`DELETE FROM {source_states}`)

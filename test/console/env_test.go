@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/queuewatch"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
@@ -117,6 +118,7 @@ func (w *testEnv) mount(access console.Access) string {
 	h, err := console.Handler(console.Config{
 		Store: w.store, Name: "test", Access: access, Logger: slog.New(slog.NewTextHandler(w.Output(), nil)),
 		Outbox: w.db, Look: w.look, Brokers: []console.Broker{{Name: "main", Driver: w.broker, Queues: queues}},
+		PollQueues: queuewatch.Recorder(w.store, "main", w.broker, queues...),
 	})
 	must(w, err)
 	mux.Handle(prefix+"/", http.StripPrefix(prefix, h))

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/queuewatch"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
@@ -37,7 +38,10 @@ func startCopyOfOrders(t *testing.T, b withoutWatcher) string {
 	must(t, err)
 	background(t, m.Run)
 	testenv.Eventually(t, patience, "the end of the read", func() bool { return !m.Status().Reading })
-	handler, err := console.Handler(console.Config{Store: store, Mirror: m, Brokers: []console.Broker{{Name: "main", Driver: b, Queues: []string{"orders"}}}})
+	handler, err := console.Handler(console.Config{
+		Store: store, Mirror: m, Brokers: []console.Broker{{Name: "main", Driver: b, Queues: []string{"orders"}}},
+		PollQueues: queuewatch.Recorder(store, "main", b, "orders"),
+	})
 	must(t, err)
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)

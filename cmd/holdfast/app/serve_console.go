@@ -15,6 +15,7 @@ func (s *Site) Console(ctx context.Context, localUser string) (_ http.Handler, e
 	svc := s.Service
 	c := svc.Config.Console
 	c.Store = svc.store
+	c.PollQueues = s.pollQueues
 	c.Logger = s.logger
 	c.Access.Local = localUser
 	if t := svc.Config.temporary; t != nil { // its database has no outbox

@@ -24,7 +24,7 @@ import (
 // serve_queue_choice.go decides which queues those are.
 
 const (
-	queueWatchInterval = 15 * time.Second // the interval at which the failure store's server polls the watches
+	queueWatchInterval = 15 * time.Second // between the polls of the failure store's server, while no page is open
 	queueWatchTimeout  = 15 * time.Second // for the questions about one queue
 )
 
@@ -56,6 +56,9 @@ type queueWatch struct {
 
 	connectionLost bool          // the server cannot connect to the broker, whatever the management API says
 	holdInterval   time.Duration // between two counts of a hold queue, where those cost money; otherwise 0
+
+	demand   pageDemand
+	polledAt time.Time // when its last poll ended
 
 	pace     askingPace        // how many queues one poll reaches
 	counter  *contents.Counter // counts held messages; nil before the first poll
@@ -102,7 +105,6 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, opened console.Broker) *que
 
 // watchQueues gives each broker a watch, and has the server poll them, whether or not anybody has the console open.
 func (s *Site) watchQueues() {
-	var watches []*queueWatch
 	for _, b := range s.brokers {
 		opened, _ := s.Service.Opened(b.Name) // StoreService.Server has opened all brokers
 		opened.Look = b.consoleLook
@@ -115,27 +117,37 @@ func (s *Site) watchQueues() {
 			w.holdInterval = minCostlyScanInterval
 		}
 		b.watch = w
-		watches = append(watches, w)
 	}
-	s.Server.WatchQueues(func(ctx context.Context, failed []incident.Source) incident.Survey {
-		for _, w := range watches {
-			w.connectionLost = cannotConnect(s.Server, w.Name)
+	s.Server.WatchQueues(s.pollWatches)
+}
+
+// pollWatches makes one poll for the server. failed is as in [surveyQueues].
+func (s *Site) pollWatches(ctx context.Context, failed []incident.Source) incident.Survey {
+	var due []*queueWatch
+	hosts := map[string]string{}
+	for _, b := range s.brokers {
+		hosts[b.Name] = b.watch.host
+		if b.watch.joinsPoll() {
+			b.watch.connectionLost = cannotConnect(s.Server, b.Name)
+			due = append(due, b.watch)
 		}
-		survey := surveyQueues(ctx, s.Service.store, watches, failed)
-		for _, w := range watches {
-			// `holdfast console` needs no list of the queues, so a list that fails proves no outage there.
-			survey.Unreachable[w.Name] = !w.temporary && w.isUnreachable(survey.Queues)
-			w.unreachable.Store(survey.Unreachable[w.Name])
-		}
-		return survey
-	})
+	}
+	survey := surveyQueues(ctx, s.Service.store, due, failed)
+	survey.Hosts = hosts
+	for _, w := range due {
+		w.polledAt = time.Now()
+		// `holdfast console` needs no list of the queues, so a list that fails proves no outage there.
+		survey.Unreachable[w.Name] = !w.temporary && w.isUnreachable(survey.Queues)
+		w.unreachable.Store(survey.Unreachable[w.Name])
+	}
+	return survey
 }
 
 // surveyQueues polls all watches concurrently, and returns their queues together with the doctor's findings. failed are
 // the work queues of which the store has failed messages.
 func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWatch, failed []incident.Source) incident.Survey {
 	directory, _ := store.SourceQueues().Directory(ctx) // the server reports a database that fails
-	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}, Unreachable: map[string]bool{}, Hosts: map[string]string{}}
+	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}, Unreachable: map[string]bool{}}
 	survey.Listings = make([]incident.Listing, len(watches))
 	polled := make([][]incident.Queue, len(watches))
 	looks := make([]console.Look, len(watches))
@@ -152,7 +164,6 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 	}
 	asking.Wait()
 	for i, w := range watches {
-		survey.Hosts[w.Name] = w.host
 		if look := looks[i]; look.Facts != nil && look.Err == nil {
 			survey.Findings[w.Name] = w.findingsOf(look, polled[i])
 			findings.AddToQueues(polled[i], look.Report, look.VHost)
@@ -253,7 +264,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.Ignored = matchesAny(w.settings.ignored, name)
 		q.MayHoldDelayedTasks = view.withDelayedTasks[name]
 		// The held messages that have used up their attempts. A question may replace this number.
-		q.HeldFailed = w.lastFailedInHold(name, watched[name])
+		q.HeldFailed, q.Hold = w.lastHoldCount(name, watched[name])
 		view.fillInNumbers(q) // from the management API
 		if w.connectionLost {
 			q.Ready = incident.Unknown // ask the driver, so that the management API's number does not hide the outage
@@ -362,6 +373,7 @@ func (w *queueWatch) countWorkQueue(ctx context.Context, q *incident.Queue) {
 	q.Ready = counted.Ready
 	q.Consumers = counted.Consumers
 	q.Trouble = counted.Trouble
+	q.Error = counted.Error
 	q.HidesInPlace = counted.HidesInPlace
 }
 
@@ -377,9 +389,7 @@ func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 	if depth.Retained { // the name is that of a topic, which keeps consumed messages and has no backlog of its own
 		err = broker.ErrMissing
 	}
-	q.Ready, q.Consumers = incident.Numbers(depth, err)
-	q.Trouble = incident.TroubleOf(err)
-	q.HidesInPlace = depth.KeepsOrder
+	q.SetDepth(depth, err)
 	const noDelay = 0
 	w.scheduleNextQuestion(queue, q.Trouble, noDelay)
 	return q
@@ -417,8 +427,8 @@ func (w *queueWatch) askAboutHoldQueue(ctx context.Context, q *incident.Queue, v
 	w.mu.Lock()
 	held := w.answers[q.Queue].held
 	w.mu.Unlock()
-	if held == nil || !w.isSkipped(hold) {
-		request := contents.HoldCount{QueueNames: allNames}
+	if held == nil || !w.isSkipped(hold) || w.countsHoldForPage(q.Queue) {
+		request := contents.HoldCount{QueueNames: allNames, Reading: w.holdReading()}
 		if listed := view.listed[hold]; listed != nil {
 			request.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
 			request.ListedAt = view.Facts.RabbitMQ.AskedAt
@@ -427,9 +437,7 @@ func (w *queueWatch) askAboutHoldQueue(ctx context.Context, q *incident.Queue, v
 		w.scheduleNextQuestion(hold, incident.TroubleOf(held.Err), w.holdInterval)
 		w.keepHeld(q.Queue, held)
 	}
-	q.Held = held.Messages
-	q.HeldIsGuess = held.IsGuess
-	q.HeldFailed = &held.Failed
+	held.AddTo(q)
 	if errors.Is(held.Err, broker.ErrMissing) && view.lacks(hold) { // AMQP and the management API agree that there is none
 		q.Held = 0
 	}
@@ -443,16 +451,16 @@ func (w *queueWatch) keepHeld(queue string, held *contents.Held) {
 	w.answers[queue] = last
 }
 
-// lastFailedInHold returns how many of a queue's held messages had used up their attempts at the last count. A poll
-// reports that number unless it counts the hold queue again.
-func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.FailedCount {
+// lastHoldCount returns how many of a queue's held messages had used up their attempts at the last count, and what else
+// that has shown. A poll reports it unless it counts the hold queue again.
+func (w *queueWatch) lastHoldCount(queue string, why watchReason) (*queues.FailedCount, incident.HoldDetail) {
 	switch held := w.answers[queue].held; {
 	case why < usesHoldfast: // it has no hold queue, as far as serve knows
-		return &queues.FailedCount{}
+		return &queues.FailedCount{}, incident.HoldDetail{}
 	case held == nil: // it has not been counted yet
-		return new(queues.CountFailed(queues.Uncounted))
+		return new(queues.CountFailed(queues.Uncounted)), incident.HoldDetail{}
 	default:
-		return &held.Failed
+		return &held.Failed, held.Detail()
 	}
 }
 

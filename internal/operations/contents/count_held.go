@@ -64,6 +64,7 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	how.Listed.Name = c.Driver.HoldPlace(source)
 	hold := c.countHold(ctx, how)
 	held := Held{Messages: Uncounted, Example: hold.example, Err: hold.Err}
+	defer func() { c.Holds.updateMemory(how.Listed.Name, func(m *holdMemory) { m.countedExample = held.Example }) }()
 	switch {
 	case !isAbsent(hold.Err):
 		held.Failed = Failed(hold.Place(queues.RoleHold))

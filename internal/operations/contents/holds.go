@@ -77,6 +77,8 @@ type holdMemory struct {
 	countedAt time.Time
 	shrankAt  time.Time // when messages were last known to have left
 	sample    holdSample
+
+	countedExample *broker.Stored // see [Holds.CountedExample]
 }
 
 // state returns the state of a queue, which it creates at the first use.
@@ -149,6 +151,10 @@ func (h *Holds) TryLock(ctx context.Context, queue string) (unlock func(), locke
 func (h *Holds) LastExample(queue string) *broker.Stored {
 	return h.memoryOf(queue).sample.orZeroIfTooOld().example
 }
+
+// CountedExample returns [Held].Example of the last count of a hold queue in this process, or nil. Pages take the error
+// of a hold from here, because the stored record of a queue must have nothing that a rule may hide or an erasure remove.
+func (h *Holds) CountedExample(queue string) *broker.Stored { return h.memoryOf(queue).countedExample }
 
 // ForgetSamples makes the next count read each hold queue again, as it should after another process has replayed the
 // messages.

@@ -28,6 +28,7 @@ type Queue struct {
 
 	// HeldFailed is the part of Held that has had its last attempt. It is nil if nobody has asked.
 	HeldFailed *queues.FailedCount
+	Hold       HoldDetail // from the same count as HeldFailed
 
 	// HidesInPlace says that its consumers keep an order, and that the broker does not count the messages that they have.
 	HidesInPlace bool
@@ -37,6 +38,7 @@ type Queue struct {
 	TotalsAge time.Duration
 
 	Trouble Trouble       // why Ready is unknown; empty if the broker was not asked
+	Error   string        // the broker's words for Trouble
 	Every   time.Duration // the extra time between its polls, if one poll cannot ask all queues
 	Guessed bool          // it may never have had a service that consumes it
 	Ignored bool          // serve's configuration excludes it, but its consumers report
@@ -57,6 +59,24 @@ type Queue struct {
 
 	// The failure store fills in DeadLetters, from its own messages and from [Survey.Listings].
 	DeadLetters DeadLetters
+}
+
+// HoldDetail describes a queue's held messages for its pages. It is stored, so it has nothing of their contents, and
+// not their error either.
+type HoldDetail struct {
+	Messages int64 `json:",omitempty"` // as [Queue].Held, but 0 if that is unknown
+
+	// Refused is how many of them a busy service has postponed. Those wait in a delay queue, from which nobody can
+	// resume them.
+	Refused int64 `json:",omitempty"`
+
+	// Charge describes the side effect of reading them, such as a counted delivery, if that needs a person's consent.
+	Charge string `json:",omitempty"`
+
+	// These are about one of the oldest, and are zero if none was read.
+	Since        time.Time `json:",omitzero"`  // when it began to fail
+	Lap          int       `json:",omitempty"` // how often it has been held
+	LapStartedAt time.Time `json:",omitzero"`
 }
 
 // ShortFinding is a finding of the doctor without its evidence and its remedy.
@@ -121,6 +141,16 @@ func Numbers(d broker.Depth, err error) (ready, consumers int64) {
 		return int64(d.Messages + d.Blocked), Unknown
 	}
 	return int64(d.Messages + d.Blocked), int64(d.Consumers)
+}
+
+// SetDepth fills in the result of a driver's Depth.
+func (q *Queue) SetDepth(d broker.Depth, err error) {
+	q.Ready, q.Consumers = Numbers(d, err)
+	q.HidesInPlace = d.KeepsOrder
+	q.Trouble = TroubleOf(err)
+	if err != nil {
+		q.Error = err.Error()
+	}
 }
 
 // Stalled reports whether the queue has messages and no consumer.

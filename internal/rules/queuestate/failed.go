@@ -77,6 +77,7 @@ type heldCount struct {
 func (t *Track) noteHeld(seen incident.Queue, now time.Time) {
 	if seen.HeldFailed != nil {
 		t.HeldFailed = heldCount{*seen.HeldFailed, now}
+		t.HoldDetail = seen.Hold
 	}
 	switch {
 	case seen.HidesInPlace:
@@ -98,8 +99,10 @@ func (b *statusBuilder) describeFailed() {
 	}
 	parts.HasOtherGroups = t.HasOtherGroups
 	parts.InHold = t.HeldFailed.FailedCount
+	b.status.Hold = t.HoldDetail
 	if b.now.Sub(t.HeldFailed.At) > freshFor+t.Every { // the count of the hold is too old
 		parts.InHold = queues.CountFailed(incident.Unknown)
+		b.status.Hold = incident.HoldDetail{}
 	}
 	b.status.FailedParts = parts
 	b.status.HeldInPlace = b.heldInPlace()

@@ -94,7 +94,12 @@ type Status struct {
 	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`
 
 	// Holding says that the messages in Held are the reason of the state.
-	Holding bool `json:"-"`
+	Holding bool                `json:"-"`
+	Hold    incident.HoldDetail `json:"-"`
+
+	// AnsweredAt is when its broker last gave numbers. Trouble is the broker's error, if it has given none since.
+	AnsweredAt time.Time `json:"-"`
+	Trouble    string    `json:"-"`
 
 	DeadLetters      int64    `json:"dead_letters,omitempty"` // those in DeadLetterQueues and in the failure store
 	DeadLetterQueues []string `json:"dead_letter_queues,omitempty"`

@@ -38,6 +38,10 @@ func (b *statusBuilder) describe(brakes incident.Brakes) {
 	b.limit, b.status.MaxWaitOrigin = b.Queue.limit()
 	b.status.MaxWaitSeconds = int64(b.limit.Seconds())
 	b.status.LearntWaitSeconds = int64(b.learntRhythm().Seconds())
+	b.status.AnsweredAt = b.Track.AnsweredAt
+	if b.Track.Trouble != incident.Uncounted { // that is no fault
+		b.status.Trouble = cmp.Or(b.Track.Error, troubleTexts[b.Track.Trouble])
+	}
 	b.status.DeadLetters = b.Track.DeadLetterHistory.waiting()
 	b.status.DeadLetterQueues = b.Track.DeadLetterQueues()
 	b.status.UsualDeadLetters = b.Track.DeadLetterHistory.Usual

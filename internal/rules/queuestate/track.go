@@ -32,6 +32,7 @@ type Track struct {
 
 	// These are copied from the polls. See [incident.Queue].
 	Trouble incident.Trouble `json:",omitempty"` // why the last poll has given no numbers
+	Error   string           `json:",omitempty"` // the broker's words for Trouble
 	Every   time.Duration    `json:",omitempty"` // the extra time between its polls, if one poll cannot ask all queues
 	Limits  *queues.Rules    `json:",omitempty"` // such as its TTL; nil until they were looked up
 	MaxWait time.Duration    `json:",omitempty"` // how long a message may wait, if serve's configuration says so
@@ -65,7 +66,8 @@ type Track struct {
 	Passed                 int64     `json:",omitempty"` // old records in Ready that a Kafka group may have skipped
 	Baseline               *baseline `json:",omitempty"` // the broker's counters, or nil
 
-	HeldFailed heldCount `json:",omitzero"` // the part of Held that has had its last attempt
+	HeldFailed heldCount           `json:",omitzero"` // the part of Held that has had its last attempt
+	HoldDetail incident.HoldDetail `json:",omitzero"` // from the same count
 
 	// MayHoldInPlace says that consumers which keep an order had messages at the last poll, or may have had.
 	MayHoldInPlace bool `json:",omitempty"`
@@ -94,8 +96,9 @@ type Track struct {
 	RecentWaits []int64 `json:",omitempty"` // the longest wait in each recent minute, in seconds, the oldest first
 
 	// The failure store compares the status with these, to know when the console's open pages need an update.
-	Shown       State `json:",omitempty"`
-	ShownFailed int64 `json:",omitempty"`
+	Shown       State    `json:",omitempty"`
+	ShownFailed int64    `json:",omitempty"`
+	ShownCounts [2]int64 `json:",omitzero"` // the consumers and the held messages
 
 	Unwell bool `json:",omitempty"` // the queue may alarm, so serve should look up its Limits
 }

@@ -1,7 +1,6 @@
 package queuestate
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
@@ -14,13 +13,17 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t := &q.Track
 	t.noteHeld(seen, now)
 	if seen.Ready == incident.Unknown {
-		t.Trouble = cmp.Or(seen.Trouble, t.Trouble)
+		if seen.Trouble != "" {
+			t.Trouble = seen.Trouble
+			t.Error = seen.Error
+		}
 		return
 	}
 	if !t.isRecent(t.AnsweredAt, now) {
 		t.forgetCounters()
 	}
 	t.Trouble = ""
+	t.Error = ""
 	t.AnsweredAt = now
 	t.Ready = seen.Ready
 	t.Consumers = seen.Consumers

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -83,12 +84,13 @@ func (f *Flags) Run(ctx context.Context, env Env) (err error) {
 	}
 	defer db.Close()
 	run := &demoRun{Env: env, flags: f, dir: dir}
+	var running atomic.Pointer[demo.Demo] // the demo needs the console's URL, so the console starts first
 	if f.keep {
 		// The demo takes only seconds, so invent an hour of earlier counts for the console's charts.
 		if err := demo.StageHour(ctx, db, demoBroker); err != nil {
 			return err
 		}
-		url, stop, err := startConsole(env.User, demoBroker, failures.New(db))
+		url, stop, err := startConsole(env.User, demoBroker, failures.New(db), &running)
 		if err != nil {
 			return err
 		}
@@ -101,14 +103,20 @@ func (f *Flags) Run(ctx context.Context, env Env) (err error) {
 		return &UsageError{err}
 	}
 	defer func() { err = errors.Join(err, scenario.Close()) }()
+	running.Store(scenario)
 	return run.run(ctx, scenario)
 }
 
 // startConsole serves the web console on a free port of this machine, until stop is called.
-func startConsole(user string, demoBroker *demo.Embedded, store *failures.Store) (url string, stop func(), err error) {
+func startConsole(user string, demoBroker *demo.Embedded, store *failures.Store, running *atomic.Pointer[demo.Demo]) (url string, stop func(), err error) {
 	pages, err := console.Handler(console.Config{
 		Store: store, Name: "demo", Access: console.Access{Local: user, AllLocalUsers: true}, // its messages are made up
 		Brokers: []console.Broker{demo.ConsoleBroker(demoBroker)},
+		PollQueues: func(ctx context.Context, maxAge time.Duration) {
+			if scenario := running.Load(); scenario != nil {
+				scenario.PollQueues(ctx, maxAge)
+			}
+		},
 	})
 	if err != nil {
 		return "", nil, err

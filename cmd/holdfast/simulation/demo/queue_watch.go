@@ -2,30 +2,33 @@ package demo
 
 import (
 	"context"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // watchQueue makes the server poll the demo's one queue, so that the console can show its state. It does not use the
 // poller of "holdfast serve", which finds queues by itself and would compile every driver into the demo.
 func watchQueue(server *failures.Server, backend Backend) {
+	holds := &contents.Counter{Driver: backend, Holds: contents.HoldsOf(backend)}
 	server.WatchQueues(func(ctx context.Context, _ []incident.Source) incident.Survey {
 		return incident.Survey{
-			Queues:   []incident.Queue{countQueue(ctx, backend)},
+			Queues:   []incident.Queue{countQueue(ctx, backend, holds)},
 			Listings: []incident.Listing{{Broker: BrokerName, Complete: true}},
 		}
 	})
 }
 
-func countQueue(ctx context.Context, backend Backend) incident.Queue {
-	q := incident.Queue{Source: incident.Source{Broker: BrokerName, Queue: backend.Queue()}}
-	depth, err := backend.Depth(ctx, q.Queue)
-	q.Ready, q.Consumers = incident.Numbers(depth, err) // either may be incident.Unknown
-	q.Trouble = incident.TroubleOf(err)
-	holdQueue := backend.HoldPlace(q.Queue) // where postponed orders wait
-	q.Held, _ = incident.Numbers(backend.Depth(ctx, holdQueue))
+// PollQueues is [failures.Server.PollQueues], for the demo's console.
+func (d *Demo) PollQueues(ctx context.Context, maxAge time.Duration) {
+	d.server.PollQueues(ctx, maxAge)
+}
+
+func countQueue(ctx context.Context, backend Backend, holds *contents.Counter) incident.Queue {
+	q := holds.Poll(ctx, incident.Source{Broker: BrokerName, Queue: backend.Queue()}, contents.HoldCount{})
 	if counter, hasTotals := backend.(optional.TotalsCounter); hasTotals {
 		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
 			q.Totals = &totals

@@ -34,7 +34,8 @@ type outboxPage struct {
 	Warnings    []string        `json:"warnings,omitempty"`
 	SetAside    []setAsideGroup `json:"set_aside"`
 
-	MayOperate bool `json:"-"`
+	MayOperate bool  `json:"-"`
+	Rearmed    int64 `json:"-"` // how many rows the user has just had published again
 }
 
 // outboxGroup counts the rows that have the same state, destination and class of failure.
@@ -84,7 +85,7 @@ func showOutbox(rc *requestContext) (page outboxPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	page = outboxPage{There: true, MayOperate: rc.storeFor(Operator).Whole()}
+	page = outboxPage{There: true, MayOperate: rc.storeFor(Operator).Whole(), Rearmed: rc.params.number("rearmed")}
 	page.addStatus(status, time.Now())
 	if err := page.addWaitingRows(rc.ctx, rc.Outbox, status, time.Now()); err != nil {
 		return page, err
@@ -238,5 +239,5 @@ func rearmOutboxRows(rc *requestContext) (actionResult, error) {
 		return actionResult{}, err
 	}
 	n, err := rc.Outbox.Rearm(rc.ctx, f)
-	return actionResult{Location: "outbox", Count: int64(n)}, err
+	return actionResult{Location: fmt.Sprint("outbox?rearmed=", n), Count: int64(n)}, err
 }

@@ -460,7 +460,7 @@ func TestTheOutbox(t *testing.T) {
 	b.screenshot("outbox")
 	b.until(`(document.querySelector("[name=row]").click(), true)`)
 	b.submit("why", "the queue is bound now")
-	b.awaitText("1 row is not published yet", "No relay runs, so nothing is published")
+	b.awaitText("You have handed 1 row back to the relay", "1 row is not published yet", "No relay runs, so nothing is published")
 	w.as("rita").want(http.StatusOK, "GET audit", "outbox rearmed", "the queue is bound now", row)
 }
 

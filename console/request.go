@@ -448,8 +448,10 @@ func (rc *requestContext) respondWithError(err error) {
 	}
 	page := "problem"
 	rc.w.Header().Del("Content-Disposition") // a download that has failed must not be saved as a file
-	if failure.status == http.StatusUnauthorized {
+	if failure.status == http.StatusUnauthorized || rc.r.Pattern == "GET /sign-in" { // a token works while the provider is down
 		page = "sign-in"
+	}
+	if failure.status == http.StatusUnauthorized {
 		rc.w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
 	}
 	response := errorResponse{failure.text, failure.status}

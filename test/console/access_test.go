@@ -442,3 +442,11 @@ func TestTwoTabsSignInAtOnce(t *testing.T) {
 		browser.want(http.StatusSeeOther, "GET "+back)
 	}
 }
+
+func TestATokenSignsInWhileTheProviderIsDown(t *testing.T) {
+	t.Parallel()
+	down := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(down.Close)
+	w := newTestEnv(t, envConfig{access: console.Access{Tokens: team.Tokens, Grants: grants, OIDC: &console.OIDC{Issuer: down.URL, ClientID: "console"}}})
+	client{TB: t, url: w.url}.want(http.StatusBadGateway, "GET sign-in?back=plans", "provider does not answer", `name="token"`, `name="back" value="plans"`)
+}

@@ -282,7 +282,7 @@ func toInt64(n any) int64 {
 
 func formatCount(c failures.Count) string {
 	if c.More {
-		return "more than " + textfmt.Number(c.N)
+		return "at least " + textfmt.Number(c.N)
 	}
 	return textfmt.Number(c.N)
 }

@@ -62,16 +62,33 @@ func (r route) acceptsIdempotencyKey() bool {
 	return r.method == http.MethodPost && r.role != anyone && r.result == reflect.TypeFor[actionResult]()
 }
 
-// idempotencyKey returns the key by which a repeat of this request is known, or "" if each must run.
-func (rc *requestContext) idempotencyKey(r route) string {
-	// Signing in and out have no user to whom a key could belong. Either has the same result if it is repeated.
-	if r.method != http.MethodPost || r.role == anyone || (r.acts != nil && !r.acts(&rc.params)) {
-		return ""
+// isAction reports whether a request changes something in a user's name. Signing in and out have no user to whom a key
+// could belong. Either has the same result if it is repeated.
+func (r route) isAction(p *params) bool {
+	return r.method == http.MethodPost && r.role != anyone && (r.acts == nil || r.acts(p))
+}
+
+// runAction runs an action, and only once if it has a key.
+func (rc *requestContext) runAction(r route) (any, error) {
+	key := rc.params.text(formKeyField) // the API has refused that parameter
+	if r.acceptsIdempotencyKey() {
+		key = cmp.Or(rc.r.Header.Get("Idempotency-Key"), key)
 	}
-	if key := rc.r.Header.Get("Idempotency-Key"); key != "" && r.acceptsIdempotencyKey() {
-		return key
+	if key == "" {
+		return rc.runNew(r)
 	}
-	return rc.params.text(formKeyField) // the API has refused that parameter
+	return rc.runIdempotent(key, r)
+}
+
+// runNew runs an action that is no repeat, and frees the key of the user's last form. Back may bring a page with its old
+// key, and whoever pauses a queue, resumes it, goes back and presses Pause again does mean that.
+func (rc *requestContext) runNew(r route) (any, error) {
+	earlier, hasEarlier := rc.lastForms.LoadAndDelete(rc.user.key())
+	if hasEarlier {
+		_ = rc.Store.Memos.Remove(rc.ctx, idempotencyKind, earlier.(string)) // the page's script renews such a key too
+	}
+	result, err := r.run(rc)
+	return result, cmp.Or(rc.params.err, err) // an invalid parameter counts as a failure too
 }
 
 // storedAnswer is the answer to the first request with a key: an action's result, or else a page.
@@ -115,8 +132,9 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 
 // runClaimed runs the action whose key this request has claimed. It stores the answer in the claim, or frees the key.
 func (rc *requestContext) runClaimed(claim failures.Memo, key string, r route) (any, error) {
-	result, err := r.run(rc)
-	if err = cmp.Or(rc.params.err, err); err != nil { // an invalid parameter counts as a failure too
+	rc.lastForms.CompareAndDelete(rc.user.key(), claim.Key) // its memo has expired, and is this claim now
+	result, err := rc.runNew(r)
+	if err != nil {
 		return nil, errors.Join(err, rc.Store.Memos.Remove(rc.ctx, claim.Kind, claim.Key))
 	}
 	var answer storedAnswer
@@ -132,23 +150,11 @@ func (rc *requestContext) runClaimed(claim failures.Memo, key string, r route) (
 	claim.Value = string(text)
 	// The action has worked, so an error here is not reported. A repeated request then gets a conflict.
 	_ = rc.Store.Memos.Change(rc.ctx, claim)
-	if rc.params.form.Has(formKeyField) {
-		rc.freeEarlierForm(claim, redirects)
-	}
-	return rc.resultOf(answer, key)
-}
-
-// freeEarlierForm frees the key of the user's previous form, now that they have sent another. Back may bring a page
-// with its old key, and whoever pauses a queue, resumes it, goes back and presses Pause again does mean that. The key of
-// a form that was answered with a page stays, because a reload of that page sends the form again.
-func (rc *requestContext) freeEarlierForm(claim failures.Memo, redirects bool) {
-	earlier, found := rc.lastForms.LoadAndDelete(rc.user.key())
-	if found && earlier != claim.Key {
-		_ = rc.Store.Memos.Remove(rc.ctx, claim.Kind, earlier.(string)) // the page's script renews such a key too
-	}
-	if redirects {
+	// The key of a form that was answered with a page is never freed, because a reload of that page sends the form again.
+	if redirects && rc.params.form.Has(formKeyField) {
 		rc.lastForms.Store(rc.user.key(), claim.Key)
 	}
+	return rc.resultOf(answer, key)
 }
 
 func (rc *requestContext) resultOf(answer storedAnswer, key string) (any, error) {

@@ -110,8 +110,8 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if err := rc.refuseFormOfEarlierCopy(); err != nil {
 		return nil, err
 	}
-	if key := rc.idempotencyKey(r); key != "" {
-		return rc.runIdempotent(key, r)
+	if r.isAction(&rc.params) {
+		return rc.runAction(r)
 	}
 	if r.autoRefreshes() && rc.user.Role() >= Reader {
 		rc.changeToken = rc.notifier.cachedToken()
@@ -447,7 +447,7 @@ func (rc *requestContext) respondWithError(err error) {
 		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", failure.cause)
 	}
 	page := "problem"
-	rc.w.Header().Del("Content-Disposition") // a download that has failed must not be saved as a file
+	rc.w.Header().Del("Content-Disposition")                                         // a download that has failed must not be saved as a file
 	if failure.status == http.StatusUnauthorized || rc.r.Pattern == "GET /sign-in" { // a token works while the provider is down
 		page = "sign-in"
 	}

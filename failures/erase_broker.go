@@ -178,14 +178,22 @@ func (s *brokerSurvey) addUntaken(t *tx) {
 	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
 		var scan storememo.Scan
 		if json.Unmarshal([]byte(memo.Value), &scan) != nil || scan.Incomplete {
-			s.left = append(s.left, Leftover{
-				Kind: leftFailed, Broker: memo.Key, Count: queues.Uncounted,
-				Unchecked: "serve could not list all queues", Next: "Fix what serve's log says about that, and erase again",
-			})
+			s.addUnlisted(memo.Key)
 		}
 		for _, q := range scan.Queues {
 			s.add(queueToCheck{Source: Source{memo.Key, q.Queue}, Kind: leftFailed, Count: q.Messages, MayBeLive: q.MayBeLive})
 		}
+	}
+}
+
+// addUnlisted records that a broker may have dead-letter queues of which no server knows.
+func (s *brokerSurvey) addUnlisted(brokerName string) {
+	l := Leftover{
+		Kind: leftFailed, Broker: brokerName, Count: queues.Uncounted, Unchecked: "serve could not list all dead-letter queues",
+		Next: "Let serve reach the broker and list its queues, on RabbitMQ through the management API, and erase again",
+	}
+	if !slices.Contains(s.left, l) {
+		s.left = append(s.left, l)
 	}
 }
 
@@ -197,6 +205,9 @@ func (s *brokerSurvey) addWatched(t *tx) {
 	for _, status := range statuses {
 		for name, letters := range status.FailedParts.OnBroker {
 			s.add(queueToCheck{Source: Source{status.Broker, name}, Kind: leftFailed, Count: letters.Messages, MayBeLive: letters.MayBeLive})
+		}
+		if status.FailedParts.MayLackQueues {
+			s.addUnlisted(status.Broker)
 		}
 		track := &records[status.Source].Track
 		if track.KeepsDeadLetters { // no service consumes it
@@ -407,7 +418,7 @@ func (c *queueChecker) check(ctx context.Context, name string) (found queueFindi
 	case err != nil:
 	case c.MayBeLive && q.Consumers > 0: // a service consumes it
 	case c.Drained:
-		if q.Messages > 0 && !q.Retained {
+		if q.Messages > 0 {
 			found.skip(int64(q.Messages), "serve has yet to store them")
 		}
 	case q.Empty() && q.Consumers == 0:
@@ -421,13 +432,17 @@ func (c *queueChecker) check(ctx context.Context, name string) (found queueFindi
 			found.skip(0, "the queue was changing, or another client had some of them")
 		}
 	}
-	// The last poll may have counted a queue by other means, such as a management API.
-	isHidden := errors.Is(err, broker.ErrUnsupported) || errors.Is(err, broker.ErrPermission)
-	isKnownEmpty := errors.Is(err, broker.ErrMissing) || isHidden && c.Count == 0
-	if err != nil && !isKnownEmpty {
+	if err != nil && !c.isEmptyDespite(err) {
 		found.skip(c.Count, err.Error())
 	}
 	return found
+}
+
+// isEmptyDespite reports whether a queue that could not be read is known to be empty. The last poll may have counted it
+// by other means, such as a management API.
+func (c *queueChecker) isEmptyDespite(err error) bool {
+	isHidden := errors.Is(err, broker.ErrUnsupported) || errors.Is(err, broker.ErrPermission)
+	return errors.Is(err, broker.ErrMissing) || isHidden && c.Count == 0
 }
 
 func (c *queueChecker) mayRead(ctx context.Context, q readcost.Queue) bool {

@@ -51,7 +51,7 @@ func NewAudit(r *cmdutil.Runtime) *cobra.Command {
 	db.Add(cmd)
 	page.Add(cmd, 50)
 	flags := cmd.Flags()
-	flags.StringVar(&f.Actor, "actor", "", "only the actions of this `NAME`; the store itself is called holdfast")
+	flags.StringVar(&f.Actor, "actor", "", "only the actions of this `NAME`, or else of the names that contain it; the store itself is called holdfast")
 	flags.Int64Var(&f.Plan, "plan", 0, "only the actions on this `PLAN`")
 	flags.StringVar(&f.Group, "group", "", "only the actions on this `GROUP`, and on plans with its messages")
 	flags.StringVar(&since, "since", "", "only actions since this `TIME`: 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z")

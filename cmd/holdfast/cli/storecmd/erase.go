@@ -27,6 +27,10 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "erase",
 		Short:   "Erase one customer's data from the failure store; reads the value from stdin",
+		Long: "Erase deletes the stored messages that have a value, such as an address, and takes the value out of groups,\n" +
+			"plans and the audit log. It reads the value from stdin.\n\n" +
+			"Serve checks the failed messages that are still on a broker. If some have the value, or a message could not\n" +
+			"be checked, the erasure is incomplete: it names the next step, and exits with 1.",
 		Example: "  holdfast erase\n  holdfast erase --field body.customer.id\n  holdfast erase --yes --why 'request 118'",
 		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, _ []string) error {

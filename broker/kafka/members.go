@@ -37,6 +37,17 @@ func (m memberInfo) reads(topic string) bool { return slices.Contains(m.topics, 
 
 type groupMembers []memberInfo
 
+// countReading counts the members that may read one of these topics. A service often has one group for all its topics,
+// and the consumer of one can stop alone.
+func (g groupMembers) countReading(topics []string) (n int) {
+	for _, m := range g {
+		if len(m.topics) == 0 || slices.ContainsFunc(topics, m.reads) {
+			n++
+		}
+	}
+	return n
+}
+
 // include reports whether one member subscribes to all these topics.
 func (g groupMembers) include(topics ...string) bool {
 	return slices.ContainsFunc(g, func(m memberInfo) bool {

@@ -36,6 +36,7 @@ type backlog struct {
 	// For TOPIC/GROUP only:
 	group         *sourceInfo // its topics and commits
 	members       groupMembers
+	consumers     int              // the members that read this queue's topics
 	unsettled     int              // delivered to the members, and so not waiting
 	failedInPlace []waitingInPlace // held or retrying, and so not waiting
 	hasRetryTopic bool
@@ -82,7 +83,7 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if group.isShareGroup() { // describeMembers knows only consumer groups
 		members = group.subscriber.members
 	}
-	q := &backlog{queue: queue, group: &group, members: members}
+	q := &backlog{queue: queue, group: &group, members: members, consumers: members.countReading(group.topicNames())}
 	for _, topic := range group.topicNames() {
 		if !group.hasCommits(topic) && b.conf.Start == StartLatest {
 			continue // a consumer would usually start at the topic's end, and skip these records
@@ -182,7 +183,7 @@ func (q *backlog) applyLedger(p *partitionLog) {
 	p.ledger = l
 	from := int64(0) // the start of the next range that is gone
 	for _, o := range l.open {
-		if o.deliveries > 0 && len(q.members) > 0 {
+		if o.deliveries > 0 && q.consumers > 0 {
 			q.unsettled++
 			continue
 		}

@@ -102,7 +102,7 @@ func (b *Broker) checkNotes(ctx context.Context, q *backlog) error {
 // excludeInPlace takes the records that wait in place out of a group's backlog, since they count as held or retrying.
 // If this user may not read the notes, they stay.
 func (b *Broker) excludeInPlace(ctx context.Context, q *backlog) (err error) {
-	mayHaveFailed := func(o openRecord) bool { return o.delivered && (o.deliveries == 0 || len(q.members) == 0) }
+	mayHaveFailed := func(o openRecord) bool { return o.delivered && (o.deliveries == 0 || q.consumers == 0) }
 	if !slices.ContainsFunc(q.logs, func(p *partitionLog) bool {
 		return p.kind == appTopic && slices.ContainsFunc(p.ledger.open, mayHaveFailed)
 	}) {

@@ -122,7 +122,7 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	}
 	s.group = q.group
 	s.members = q.members
-	s.Consumers = len(q.members)
+	s.Consumers = q.consumers
 	s.Clients = q.members.clients(s.group.topicNames())
 	failed, behind, unsettled := s.backlog.totals()
 	s.Copies, s.BehindKey, s.Unsettled = int(failed), int(behind), int(unsettled)

@@ -52,7 +52,7 @@ func (b *Broker) setAsideBlocked(ctx context.Context, q *backlog) (*keyBacklog, 
 		return k, err
 	}
 	for _, p := range q.logs {
-		keys := newBlockedKeys(p, failed, len(q.members) > 0, time.Now())
+		keys := newBlockedKeys(p, failed, q.consumers > 0, time.Now())
 		if len(keys.failed) == 0 {
 			continue
 		}
@@ -62,7 +62,7 @@ func (b *Broker) setAsideBlocked(ctx context.Context, q *backlog) (*keyBacklog, 
 		}
 		p.gone = keys.gone(p, func(o openRecord) bool {
 			_, hasFailed := keys.failed[o.offset]
-			return !hasFailed && (o.deliveries == 0 || len(q.members) == 0)
+			return !hasFailed && (o.deliveries == 0 || q.consumers == 0)
 		})
 		k.blocked[partitionID{p.topic, p.partition}] = keys
 	}

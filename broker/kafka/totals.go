@@ -33,7 +33,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		}
 	}
 	totals.Finished = optional.Counted(finished)
-	totals.Consumers = optional.Counted(int64(len(q.members)))
+	totals.Consumers = optional.Counted(int64(q.consumers))
 	totals.DelayedOrHeld, totals.BehindKey, totals.Unsettled = q.totals()
 	if err := b.addPartitions(ctx, &totals, q); err != nil || !q.hasRetryTopic {
 		return totals, err
@@ -90,7 +90,7 @@ func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) optional.
 	}
 	l := q.group.ledger(p.topic, p.partition)
 	for _, o := range l.open {
-		if o.deliveries > 0 && len(q.members) > 0 {
+		if o.deliveries > 0 && q.consumers > 0 {
 			out.Backlog++
 		}
 	}

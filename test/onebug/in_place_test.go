@@ -2,6 +2,7 @@ package onebug
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast"
@@ -35,6 +36,18 @@ func runHeldInPlace(t *testing.T, newQueue func(*testing.T) Queue) {
 		t.Parallel()
 		c := newCell(t, newQueue(t))
 		stage(c, "")
+		c.poll("the broker has counted them", func() (string, bool) {
+			out, _ := c.try("parked", c.Source, "--output=json")
+			got, _ := numberInLines(out)
+			return out, got == queues.CountFailed(queues.Uncounted)
+		})
+		for _, args := range [][]string{{"parked"}, {"parked", c.Source}, {"queue"}} {
+			out, _ := c.try(args...)
+			c.Logf("holdfast %s\n%s", args, out)
+			if allClear.MatchString(out) || len(args) == 1 && args[0] == "queue" && !strings.Contains(out, "keep an order") {
+				c.Errorf("%s gives an all-clear", args)
+			}
+		}
 		c.startServer("console", c.Source).checkHeldInPlace(queues.CountFailed(queues.Uncounted), "keep an order")
 	})
 	t.Run("with reports", func(t *testing.T) {

@@ -51,7 +51,7 @@ func TestParked_does_not_show_imported_messages_as_held(t *testing.T) {
 
 func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("parked"), cmdutil.ExitOK, "no failed messages in 4 queues")
+	f.want(f.run("parked"), cmdutil.ExitOK, "nothing is parked in 4 queues")
 	vat, refused := f.parkIncident()
 	r := f.run("parked")
 	f.want(r, cmdutil.ExitOK,

@@ -178,6 +178,9 @@ func (m *keptMessage) attemptAtStop() *job {
 	if !m.failed.mayRunEarly() { // a copy carries the rest
 		j.facts.RemainingDelay = max(time.Until(m.due), 0)
 	}
+	if j.place.lost == "" && j.goesBackAsCopy() {
+		j.place.lost = lostToStop
+	}
 	return j
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
+	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -31,6 +32,7 @@ const (
 	lostToPrefetch   = "waiting messages fill the prefetch (a larger prefetch makes room, and with a strict order all keys wait)"
 	lostToDeliveries = "another restart could bring it to a limit on deliveries or crashes"
 	lostToHandover   = "the queue passes to another consumer"
+	lostToStop       = "the consumer stops, and this broker does not deliver in order after that"
 	lostToCopy       = "only a copy can carry its counts"
 )
 
@@ -236,27 +238,38 @@ func (s *consumerSession) reviewKept() {
 	s.reviewFullPrefetch() // a driver holds messages back without telling the dispatcher
 }
 
-// unlistedHolds returns the failures of the messages that are held in their places, and have no note on the broker.
+// reportHoldsInPlace counts the messages that are held or postponed in their places, and have no note on the broker.
 // Only a report can tell serve of those.
-func (s *consumerSession) unlistedHolds() (all []*broker.Capture) {
+func (s *consumerSession) reportHoldsInPlace(state *report.Consumer) {
+	count := func(n *int64, failure *broker.Capture) {
+		*n++
+		state.InPlaceSeconds = max(state.InPlaceSeconds, report.Age(failure.FirstFailedAt, time.Now()))
+	}
 	if q := s.strict; q != nil {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		for m := range q.failed {
-			if m.retry.held && m.received.noted == nil {
-				all = append(all, m.retry.capture)
+			switch {
+			case m.received.noted != nil:
+			case m.retry.held:
+				count(&state.HeldInPlace, m.retry.capture)
+			case m.retry.isPostponed:
+				count(&state.PostponedInPlace, m.retry.capture)
 			}
 		}
-		return all
+		return
 	}
 	s.kept.mu.Lock()
 	defer s.kept.mu.Unlock()
 	for _, m := range s.kept.all {
-		if m.planned.Fate == broker.FateHold && !m.planned.Timed && m.failed.noted == nil {
-			all = append(all, m.failed.driverFacts.Capture)
+		switch {
+		case m.failed.noted != nil, m.planned.Fate != broker.FateHold:
+		case m.failed.mayEndEarly(m.planned):
+			count(&state.HeldInPlace, m.failed.driverFacts.Capture)
+		default:
+			count(&state.PostponedInPlace, m.failed.driverFacts.Capture)
 		}
 	}
-	return all
 }
 
 // giveUpPlaces is for a single active consumer that is about to hand its queue over.

@@ -313,6 +313,21 @@ func TestPlace_is_kept_through_a_restart(t *testing.T) {
 	})
 }
 
+func TestPlace_that_a_stop_costs_is_reported(t *testing.T) {
+	unordered := orderedSource{cfg: byKey, grouped: func() *groupedBroker {
+		return &groupedBroker{caps: broker.Capabilities{Delay: true, Hold: true, Stamp: true, Counts: true}, streams: true, maxLease: time.Hour}
+	}}
+	withOrderScene(t, unordered, func(s *orderScene) {
+		s.failWith(errBug)
+		s.start()
+		s.send(3, "a")
+		s.advance(5 * time.Minute)
+		s.stop()
+		s.stop = func() {}
+		s.wantPassed(`the key "a"`, "the consumer stops")
+	})
+}
+
 func TestPlace_is_kept_through_lost_connections(t *testing.T) {
 	t.Parallel()
 	withOrderScene(t, orderedSources[0], func(s *orderScene) {

@@ -90,10 +90,7 @@ func (c *Consumer) newReport(ctx context.Context, instance string) report.Report
 		state.HandedOver = m.IsAbsent() // it has left its Kafka group, so that other replicas get its partitions
 	})
 	if s := c.session.Load(); s != nil {
-		for _, failure := range s.unlistedHolds() {
-			state.HeldInPlace++
-			state.HeldInPlaceSeconds = max(state.HeldInPlaceSeconds, report.Age(failure.FirstFailedAt, time.Now()))
-		}
+		s.reportHoldsInPlace(&state)
 	}
 	c.serve.failures.Describe(&state, time.Now())         // fills in the fields about failures
 	queue := broker.QueueName(ctx, c.broker, c.cfg.Queue) // as the broker spells it, where a queue has several names

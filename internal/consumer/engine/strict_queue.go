@@ -269,6 +269,7 @@ type retryState struct {
 	held    bool // it waits in a hold that may end early
 	outage  bool // a dependency seems to be down, which a plain Hold does not say
 
+	isPostponed bool // it waits in a hold that the handler has timed
 	failedAlone bool // see [broker.Settlement]
 	isInherited bool // it is from an earlier consumer, which the message may have crashed since
 }
@@ -365,11 +366,12 @@ func (j *job) retryInPlace() bool {
 		d.owner.queue.retryLater(d.owner, d.owner.retry)
 		return true
 	}
+	isPostponed := fate == broker.FateHold && !j.mayEndEarly(j.decision)
 	j.decision = j.decision.InOneWait() // a broker may need several delays for one long wait, but a timer does not
 	j.settleStart = time.Now()
 	retry := &retryState{capture: newCapture(j, j.settleStart), due: j.settleStart.Add(j.decision.Wait)}
 	retry.held, retry.failedAlone = j.mayEndEarly(j.decision), j.decision.FailedAlone
-	retry.outage = isOutage
+	retry.outage, retry.isPostponed = isOutage, isPostponed
 	j.noteWait(retry.capture, retry.due)
 	j.reportReplayOutcome() // if an operator has replayed the message, and waits to hear how it went
 	j.session.consumer.counts.addReceived()

@@ -65,10 +65,11 @@ type Consumer struct {
 	// BlockedByKeysSeconds is for how long the waiting messages of some keys have kept others out, or 0.
 	BlockedByKeysSeconds int64 `json:"blocked_by_keys_seconds,omitempty"`
 
-	// HeldInPlace counts the failed messages that it holds in their places, and that its broker does not list.
-	// HeldInPlaceSeconds is the age of their first failure.
-	HeldInPlace        int64 `json:"held_in_place,omitempty"`
-	HeldInPlaceSeconds int64 `json:"held_in_place_seconds,omitempty"`
+	// These count the messages that wait in their places for long, and that its broker does not list: the failed ones,
+	// and those that the handler has postponed. InPlaceSeconds is the age of their first failure.
+	HeldInPlace      int64 `json:"held_in_place,omitempty"`
+	PostponedInPlace int64 `json:"postponed_in_place,omitempty"`
+	InPlaceSeconds   int64 `json:"in_place_seconds,omitempty"`
 
 	// Done and Failed count attempts since its start.
 	Done   int64 `json:"done"`
@@ -127,7 +128,7 @@ func (r *Report) Check() error {
 	longest := max(len(r.Host), len(r.Release))
 	counts := []int64{
 		r.Done, r.Failed, r.RecentDone, r.RecentFailed, r.ConditionSeconds, r.SuccessSeconds, r.FailureSeconds, r.TimeoutSeconds, r.BlockedByKeysSeconds,
-		r.HeldInPlace, r.HeldInPlaceSeconds,
+		r.HeldInPlace, r.PostponedInPlace, r.InPlaceSeconds,
 	}
 	for _, c := range r.Causes {
 		words = append(words, c.Group)

@@ -62,7 +62,7 @@ type Contents struct {
 // Failed counts the failed messages. A caller that has browsed some failure queues may first update their entries in
 // Places.
 func (sum *Contents) Failed() queues.FailedCount {
-	lacksCount := sum.Held == Uncounted || sum.Parked == Uncounted
+	lacksCount := sum.Held == Uncounted || sum.Parked == Uncounted || sum.MayHaveFailed
 	places := []Place{{IsIncomplete: lacksCount}} // this place has no messages, and only carries the flag
 	for name, count := range sum.Places {
 		if role := sum.roles[name]; role != queues.RoleRetry { // a retrying message does not count as failed

@@ -112,18 +112,13 @@ func (b *statusBuilder) describeFailed() {
 }
 
 // heldInPlace counts the messages that consumers hold in their places. To the broker those are only unacknowledged, like
-// healthy ones. So without a report from each consumer, their number is unknown.
+// healthy ones. So without reports, their number is unknown.
 func (b *statusBuilder) heldInPlace() (count queues.FailedCount) {
+	if b.Track.MayHoldInPlace && len(b.reporting) == 0 {
+		return queues.CountFailed(incident.Unknown)
+	}
 	for _, r := range b.reporting {
 		count.Failed += r.HeldInPlace
-	}
-	allReport := len(b.reporting) > 0 && int64(len(b.reporting)) >= b.Track.Consumers
-	switch {
-	case !b.Track.MayHoldInPlace || allReport:
-	case count.Failed == 0:
-		return queues.CountFailed(incident.Unknown)
-	default:
-		count.FailedAtLeast = true
 	}
 	return count
 }

@@ -66,18 +66,25 @@ func (r *stateRules) fullReplicas() finding {
 // inPlaceAdvice is for failed messages that wait with their consumers, where no command reaches them.
 const inPlaceAdvice = "Find the error in the service's log, and fix its cause: the consumer tries again by itself. A restart does not help"
 
-// heldInPlace is the rule for replicas that hold messages in their places. No hold queue raises an alarm for those.
+// heldInPlace is the rule for replicas that hold or postpone messages in their places. No hold queue raises an alarm
+// for those.
 func (r *stateRules) heldInPlace() finding {
-	holding := r.reporting.matching(func(one Replica) bool { return one.HeldInPlace > 0 })
+	holding := r.reporting.matching(func(one Replica) bool { return one.HeldInPlace+one.PostponedInPlace > 0 })
 	if len(holding) == 0 {
 		return finding{}
 	}
 	since := r.now
+	var postponed int64
 	for _, one := range holding {
-		since = earlier(since, cmp.Or(one.timeOfAge(one.HeldInPlaceSeconds), one.At))
+		since = earlier(since, cmp.Or(one.timeOfAge(one.InPlaceSeconds), one.At))
+		postponed += one.PostponedInPlace
+	}
+	reason := "It holds " + r.status.HeldInPlace.FailedMessages()
+	if r.status.HeldInPlace.Failed == 0 {
+		reason = "Its handler has postponed " + textfmt.Amount(postponed, "message")
 	}
 	return finding{
 		state: Failing, kind: incident.Failing, since: since, due: lasted(since, outageDelay, r.now), advice: inPlaceAdvice,
-		reason: "It holds " + r.status.HeldInPlace.FailedMessages() + r.inReplicasClause(holding) + ", and later ones with the same key wait",
+		reason: reason + r.inReplicasClause(holding) + ", and later ones with the same key wait",
 	}
 }

@@ -144,20 +144,20 @@ func TestMessagesWithConsumersThatKeepAnOrderMayHaveFailed(t *testing.T) {
 
 func TestReportsCountWhatIsHeldInPlace(t *testing.T) {
 	for name, c := range map[string]struct {
-		consumers, held int64
+		postponed, held int64
 		want            queues.FailedCount
 		alarms          []string
 	}{
-		"all report none": {1, 0, queues.FailedCount{}, nil},
-		"all report some": {1, 2, queues.CountFailed(2), []string{"failing"}},
-		"one is silent":   {2, 2, queues.FailedCount{Failed: 2, FailedAtLeast: true}, []string{"failing"}},
+		"none":      {0, 0, queues.FailedCount{}, nil},
+		"held":      {0, 2, queues.CountFailed(2), []string{"failing"}},
+		"postponed": {1, 0, queues.FailedCount{}, []string{"failing"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &site{consumers: c.consumers, totals: optional.Totals{Unsettled: 3, KeepsOrder: true}}
+			s := &site{consumers: 2, totals: optional.Totals{Unsettled: 3, KeepsOrder: true}} // RabbitMQ may count one replica twice
 			s.run(300, func(s *site) {
 				s.ready += 2
 				s.finish(2) // other keys flow
-				state := report.Consumer{Instance: "a", Condition: "well", RecentDone: 120, HeldInPlace: c.held, HeldInPlaceSeconds: s.second + 1}
+				state := report.Consumer{Instance: "a", Condition: "well", RecentDone: 120, HeldInPlace: c.held, PostponedInPlace: c.postponed, InPlaceSeconds: s.second + 1}
 				s.queue.Replicas = replicas{{Consumer: state, At: s.now()}}
 			})
 			s.want(t, c.alarms...)

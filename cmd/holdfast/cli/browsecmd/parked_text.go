@@ -136,7 +136,8 @@ func (p textPrinter) emptyAnswer(summaries []queuesession.Summary) string {
 	scope.AddGapIf(hasUncounted, "some messages could not be counted")
 
 	subject := coverage.Messages(p.req.isFiltered()) // What the answer says that there are none of.
-	mayFailElsewhere := len(p.scan.browsed) == 0 || p.scan.hasSuspects ||
+	countsNoSource := len(summaries) == 0 && !p.req.namesFailureQueue // so what waits with a consumer is unknown
+	mayFailElsewhere := len(p.scan.browsed) == 0 || p.scan.hasSuspects || countsNoSource ||
 		slices.ContainsFunc(summaries, func(s queuesession.Summary) bool { return s.MayHaveFailed || s.HasUnseen })
 	if subject == coverage.Failures && mayFailElsewhere {
 		subject = coverage.Parked // Say only that nothing is parked, and not that nothing has failed.

@@ -91,6 +91,8 @@ func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
 		example := "-"
 		if len(s.Errors) > 0 {
 			example = s.Errors[0].Error
+		} else if s.MayHaveFailed {
+			example = "its consumers keep an order: only their log shows failures"
 		}
 		table.AddRow(render.Printable(s.Queue), s.FailedText(), queuesession.CountText(s.AllRetrying()), queuesession.CountText(s.Waiting),
 			behindKeyText(s.BehindKey), render.Printable(example))

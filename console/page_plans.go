@@ -15,6 +15,9 @@ type planList struct {
 	Plans []*failures.Plan `json:"plans"`
 	Next  int64            `json:"next,omitempty"`
 	Rows  []planRow        `json:"-"` // Plans, with what the page shows of each
+
+	// Interrupted are the recent plans that have ended with an earlier temporary copy.
+	Interrupted []failures.InterruptedPlan `json:"interrupted,omitempty"`
 }
 
 func showPlans(rc *requestContext) (planList, error) {
@@ -25,6 +28,9 @@ func showPlans(rc *requestContext) (planList, error) {
 	}
 	if !rc.isAPI {
 		list.Rows = planRows(rc, list.Plans)
+	}
+	if err == nil && rc.Mirror != nil {
+		list.Interrupted, err = rc.scopedStore.Plans.Interrupted(rc.ctx)
 	}
 	return list, err
 }

@@ -113,7 +113,7 @@ func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourc
 // observePlansAndTeams raises and clears the incidents about plans, teams' size limits and restores of the database. It
 // collects a [Notification] for each such problem that exists now, and clears the incidents that no longer have one.
 func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
-	all := slices.Concat(limitNotifications(t), resultNotifications(t), restoreNotifications(t))
+	all := slices.Concat(limitNotifications(t), resultNotifications(t), restoreNotifications(t), interruptionNotifications(t))
 	for _, p := range openPlans(t) {
 		if p.Stage == Stopped {
 			all = append(all, p.stopNotification(t))

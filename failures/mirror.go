@@ -176,7 +176,10 @@ func (m *Mirror) Run(ctx context.Context) error {
 	background.Go(func() { m.outcomes.record(ctx, m) })
 	background.Go(func() { m.readLoop(ctx) })
 	if m.store.db.serverDB != nil {
-		background.Go(func() { m.forwardAudit(ctx) })
+		// This outlasts the server, so that its last report has what the plans have done while they stopped.
+		untilStopped, stopped := context.WithCancel(context.WithoutCancel(ctx))
+		defer stopped()
+		background.Go(func() { m.reportToServer(untilStopped) })
 	}
 	return m.server.Run(ctx)
 }
@@ -534,17 +537,23 @@ func (m *Mirror) Status() MirrorStatus {
 	return s
 }
 
-// forwardAudit copies people's actions from the mirror's temporary audit log to the lasting log of the server that has
-// made the mirror (see [Server.NewMirror]). It does so each second, and once more when ctx ends.
-func (m *Mirror) forwardAudit(ctx context.Context) {
+// reportToServer writes into the store of the server that has made the mirror (see [Server.NewMirror]) what must outlast
+// the mirror: people's actions from its audit log, and its unfinished plans. It does so each second, and once more when
+// ctx ends.
+func (m *Mirror) reportToServer(ctx context.Context) {
 	var forwardedUpTo int64
+	plans := planMemos{mirror: m}
 	for wait.Sleep(ctx, time.Second) {
 		// An error can be ignored: the next round tries again, and the server reports a database that fails.
+		const stopping = false
+		_ = plans.update(ctx, stopping)
 		forwardedUpTo, _ = m.forwardEvents(ctx, forwardedUpTo)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
-	if _, err := m.forwardEvents(ctx, forwardedUpTo); err != nil {
+	_, err := m.forwardEvents(ctx, forwardedUpTo)
+	const stopping = true
+	if err := errors.Join(err, plans.update(ctx, stopping)); err != nil {
 		m.server.tasks.Logger.Warn("holdfast: the audit log lacks the last actions in the console", "error", err)
 	}
 }

@@ -14,6 +14,14 @@ func (s *Server) NotifyAt(ctx context.Context, ahead time.Duration) error {
 	return s.incidents.announce(ctx)
 }
 
+// LeaveMemoOf leaves what a mirror that was killed has recorded of a plan.
+func (s *Store) LeaveMemoOf(ctx context.Context, p InterruptedPlan) error {
+	return s.db.write(ctx, "a test", func(t *tx) error {
+		planMemo{InterruptedPlan: p}.save(t)
+		return nil
+	})
+}
+
 // EndWithoutNews leaves the messages of a plan as if nobody had reported on their copies.
 func (s *Store) EndWithoutNews(ctx context.Context, plan int64, quiet bool) error {
 	return s.changePlanRecord(ctx, plan, func(t *tx, p *planRecord) {

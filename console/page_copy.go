@@ -164,6 +164,9 @@ func (rc *requestContext) copyBanner() *copyBanner {
 // have arrived.
 func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete+b.Newer > 0 || b.Problem != "" }
 
+// PartlyRead counts the queues of the copy that lack messages. The rest of Incomplete are doubts about other queues.
+func (b *copyBanner) PartlyRead() int { return b.Incomplete - len(b.Unread) }
+
 // refuseFormOfEarlierCopy refuses a form that was opened on an earlier copy, as before a restart. Its filter or its plan
 // could mean other messages than the user has seen.
 func (rc *requestContext) refuseFormOfEarlierCopy() error {

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // This page lists the queues with held messages, and the queues whose work has stopped for another reason.
@@ -75,10 +76,12 @@ type outagesPage struct {
 }
 
 // hasOutage reports whether the page of outages lists the queue. It does if the queue has held messages, if its
-// consumer has paused itself, if its broker has returned an error, or if it has messages and no consumer.
+// consumer has paused itself, if its broker has returned an error, or if it has messages that no consumer takes or
+// finishes.
 func (q queueStatus) hasOutage() bool {
 	holdsInPlace := q.Status != nil && q.Status.HeldInPlace.Failed != 0
-	return q.Hold.Held > 0 || holdsInPlace || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
+	isStuck := q.Status != nil && q.Status.State == queuestate.Stuck
+	return q.Hold.Held > 0 || holdsInPlace || isStuck || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
 }
 
 func showOutages(rc *requestContext) (page outagesPage, err error) {

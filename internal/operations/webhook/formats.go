@@ -122,6 +122,7 @@ func chatText(d failures.Digest, escaper *strings.Replacer) string {
 // The escapers keep an error text from mentioning people. Google Chat has no escapes, so it gets similar characters.
 var (
 	slackEscaper      = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
+	jsonEscaper       = strings.NewReplacer("<", "&lt;", ">", "&gt;") // a receiver that shows the text as it is needs the & of a link
 	googleChatEscaper = strings.NewReplacer("<", "‹", ">", "›", "`", "'")
 )
 
@@ -132,6 +133,7 @@ func slackBody(d failures.Digest) object {
 // jsonBody is the default format. It has the events themselves, in addition to the text for Slack.
 func jsonBody(d failures.Digest) object {
 	body := slackBody(d)
+	body["text"] = chatText(d, jsonEscaper)
 	body["events"] = d.Events
 	body["more"] = d.More
 	return body

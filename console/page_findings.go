@@ -10,6 +10,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -24,6 +26,9 @@ type findingsPage struct {
 	Standing []string         `json:"standing,omitempty"` // Kafka partitions that have not moved, but may be well
 	Checks   int              `json:"checks"`             // the most checks that have run on one broker
 	Map      queueMap         `json:"map"`
+
+	// Missed is true if a broker or a database that the doctor should examine has not answered.
+	Missed bool `json:"missed,omitempty"`
 }
 
 func showFindings(rc *requestContext) (page findingsPage, err error) {
@@ -34,11 +39,26 @@ func showFindings(rc *requestContext) (page findingsPage, err error) {
 	doctorPolls := rc.doctorPolls()
 	showBrokerName := len(doctorPolls) > 1
 	for _, poll := range doctorPolls {
+		poll.Report.Findings = explainedFindings(poll, s.queues)
 		page.add(poll, showBrokerName)
 	}
 	slices.SortStableFunc(page.Findings, func(a, b doctor.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	page.Map = rc.drawMap(doctorPolls, s.queues, status.Backlogs)
 	return page, nil
+}
+
+// explainedFindings returns the findings of a poll, with a pause, a limit or the brake as the cause where it is one.
+func explainedFindings(poll Look, known []queueStatus) (all []doctor.Finding) {
+	restraints := map[string]incident.Restraint{}
+	for _, q := range known {
+		if q.Broker == poll.Broker && q.Status != nil {
+			restraints[q.Name] = q.Status.Restraint()
+		}
+	}
+	for _, f := range poll.Report.Findings {
+		all = append(all, findings.Explain([]doctor.Finding{f}, restraints[findings.QueueOf(f, poll.VHost)])...)
+	}
+	return all
 }
 
 // add adds the report of one broker. With showBrokerName, each of its texts begins with the broker's name.
@@ -57,6 +77,7 @@ func (page *findingsPage) add(poll Look, showBrokerName bool) {
 	for _, standing := range poll.Report.Standing {
 		page.Standing = append(page.Standing, prefix+standing)
 	}
+	page.Missed = page.Missed || poll.Err != nil || poll.Facts == nil || len(poll.Report.Missed) > 0
 	page.Checks = max(page.Checks, poll.Report.Ran)
 	switch {
 	case poll.Facts != nil && (page.LookedAt.IsZero() || poll.Facts.Now.Before(page.LookedAt)):
@@ -78,8 +99,9 @@ type queueMap struct {
 	Links []mapLink `json:"links"`
 	More  int       `json:"more,omitempty"` // queues that are left out
 
-	Height int    `json:"-"` // in pixels
-	rows   [3]int // the next free row of each column
+	Height   int    `json:"-"` // in pixels
+	hasStore bool   // serve takes the messages of the failure queues that it knows
+	rows     [3]int // the next free row of each column
 }
 
 // The columns of the map.
@@ -176,6 +198,7 @@ func rabbitTopologyOf(poll Look) (rabbit rabbitTopology, sources []string) {
 // drawMap maps the known queues, and on RabbitMQ all other source queues. The parameter "queue" narrows it to the names
 // that contain that text.
 func (rc *requestContext) drawMap(polls []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
+	m.hasStore = rc.Mirror == nil && !rc.onlyWatches()
 	drainedQueues := map[queueKey][]string{} // for each source queue, the failure queues that the store takes
 	for _, b := range rc.Brokers {
 		for _, name := range b.sources() {
@@ -221,8 +244,12 @@ func (m *queueMap) addQueue(key queueKey, showBrokerName bool, drained []string,
 	}
 	queue := m.addNode(node)
 	for _, name := range drained {
-		end := m.addNode(mapNode{Name: name, Column: failedColumn, Note: "to the store", Tone: "good"})
-		m.addLink(queue, end, "")
+		end := mapNode{Name: name, Column: failedColumn}
+		if m.hasStore {
+			end.Note = "to the store"
+			end.Tone = "good"
+		}
+		m.addLink(queue, m.addNode(end), "")
 	}
 	if rabbit != nil {
 		rabbit.drawExchanges(m, queue)
@@ -265,7 +292,10 @@ func (t *rabbitTopology) drawFailureQueues(m *queueMap, queue int, drained []str
 		end := m.addNode(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"})
 		m.addLink(queue, end, "bad")
 	case hasParkedQueue && !slices.Contains(drained, parked):
-		end := m.addNode(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"})
-		m.addLink(queue, end, "")
+		end := mapNode{Name: parked, Column: failedColumn}
+		if m.hasStore {
+			end.Note = "not in the store"
+		}
+		m.addLink(queue, m.addNode(end), "")
 	}
 }

@@ -139,6 +139,9 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	page.Warnings = append(rc.cannotWriteWarnings(), page.Warnings...)
 	page.Failed = countStored(rc, &page.Status, source, status.Backlogs)
 	page.AllFailed = page.Status.Failed
+	if err := page.addInterruptedPlans(rc); err != nil {
+		return page, err
+	}
 	page.MayOperate = rc.canOperate(source.Broker, source.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
 	page.OnlyWatches = rc.onlyWatches()
@@ -146,12 +149,27 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	page.addIncidents(overview.Incidents)
 	if rc.scopedStore.Whole() {
 		page.Doctor = new(reportOn(source, rc.doctorPolls()))
+		page.Doctor.Findings = findings.Explain(page.Doctor.Findings, page.Restraint())
 	}
 	if err != nil || rc.isAPI {
 		return page, err
 	}
 	err = page.addHTMLOnlyFields(rc, &status, s, chartLength)
 	return page, err
+}
+
+// addInterruptedPlans warns of the plans for this queue that a restart has ended, until somebody makes another.
+func (page *queuePage) addInterruptedPlans(rc *requestContext) error {
+	if len(page.Plans) > 0 || rc.Mirror == nil {
+		return nil
+	}
+	interrupted, err := rc.scopedStore.Plans.Interrupted(rc.ctx)
+	for _, p := range interrupted {
+		if slices.Contains(p.Sources, failures.Source(page.Source)) {
+			page.Warnings = append(page.Warnings, p.String())
+		}
+	}
+	return err
 }
 
 // countStored counts the stored messages that name source as their queue. On a temporary copy, it also counts the other

@@ -125,6 +125,7 @@ type queueStatus struct {
 
 	releasesAt    time.Time     // when Releases were seen
 	holdLength    time.Duration // for how long its consumers hold a message; known only on RabbitMQ
+	ofOtherQueues int64         // the copied messages that lie in this queue, and name another as where they have failed
 	isKnownSource bool          // it is one of Broker.sources, and not only named by a failed message
 
 	incidents     []incident.Incident // those that need a person, other than its state
@@ -140,6 +141,18 @@ func (q queueStatus) stalled() bool {
 	return q.Consumers == 0 && q.Ready > 0 && (q.Status == nil || q.Status.State != queuestate.Paused)
 }
 
+// pausedBy returns who has paused the queue, or "" unless a pause stops it.
+func (q queueStatus) pausedBy() string {
+	if q.Status == nil || q.Status.State != queuestate.Paused {
+		return ""
+	}
+	return q.Status.Control.PausedBy
+}
+
+// IsCountedInSources is true for a dead-letter queue that several queues share, if the rows of those count all its
+// messages. Its own row then has no number, so that the column adds up.
+func (q queueStatus) IsCountedInSources() bool { return q.Failed > 0 && q.ofOtherQueues >= q.Failed }
+
 func (q queueStatus) source() incident.Source {
 	return incident.Source{Broker: q.Broker, Queue: q.Name}
 }
@@ -153,6 +166,7 @@ func (q *queueStatus) takeState(state *queuestate.Status) {
 	q.Trouble = state.Trouble
 	q.AnsweredAt = state.AnsweredAt
 	q.BrakedBy = state.BrakedBy
+	q.Findings = findings.Explain(q.Findings, state.Restraint())
 	hold := state.Hold
 	q.Hold = holdStatus{
 		Held:  max(hold.Messages, state.Held, state.HeldAfterLastAttempt()),

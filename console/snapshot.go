@@ -69,7 +69,7 @@ func adviceQueues(queues []queueStatus) []advice.Queue {
 	all := make([]advice.Queue, len(queues))
 	for i, q := range queues {
 		all[i] = advice.Queue{
-			Broker: q.Broker, Name: q.Name, Consumers: q.Consumers, Ready: q.Ready, Braked: q.BrakedBy != "",
+			Broker: q.Broker, Name: q.Name, Consumers: q.Consumers, Ready: q.Ready, Braked: q.BrakedBy != "", PausedBy: q.pausedBy(),
 			Releases: q.Releases, ReleasesAt: q.releasesAt, HoldEndsAt: q.Hold.Returns, Held: q.Hold.Held,
 		}
 	}
@@ -139,6 +139,13 @@ func (s *snapshot) addState(rc *requestContext, q *queueStatus, state *queuestat
 	rc.withdrawGoodState(state)
 	s.storedFailures.Count(state) // updates state.FailedCount, which may be older than a replay
 	q.takeState(state)
+	if slices.Contains(state.DeadLetterQueues, q.Name) { // it is a dead-letter queue with a state of its own
+		for _, b := range status.Backlogs {
+			if b.Broker == q.Broker && b.Place == q.Name && b.Queue != "" && b.Queue != q.Name {
+				q.ofOtherQueues += b.Waiting
+			}
+		}
+	}
 	if q.Hold.Held > 0 {
 		q.Hold.Error = rc.heldErrorOf(state.Source, status)
 	}

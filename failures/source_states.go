@@ -385,6 +385,10 @@ func (s sourceQueues) Detail(ctx context.Context, seen incident.Survey, source i
 		detail.History = loadHistory(t, q, history)
 		// The version of a queue's controls is the number of their last change in the audit log.
 		detail.Why = queryValue[string](t, `SELECT why FROM {audit} WHERE seq = $1 AND queue = $2`, q.Control.Version, source.Queue)
+		if q.Control.Paused() { // earlier releases stored no PauseEvent
+			detail.PauseWhy = queryValue[string](t, `SELECT why FROM {audit} WHERE seq = $1 AND queue = $2 AND action = $3`,
+				cmp.Or(q.Control.PauseEvent, q.Control.Version), source.Queue, queuestate.PausedAction)
+		}
 		// A cause gets the title of its group only if that group has occurred in this very queue.
 		for i, cause := range detail.Causes {
 			if slices.Contains(sourcesOf(binsOfGroups(t, cause.Group)), Source(source)) {
@@ -424,7 +428,10 @@ func (s sourceQueues) Steer(ctx context.Context, source incident.Source, change 
 		}
 		action, detail := q.Apply(change, t.Now)
 		by.auditFor(t, []Source{Source(source)}, Event{Action: action, Queue: source.Queue, Detail: cmp.Or(detail, strings.Join(warnings, "; "))})
-		q.Control.Version = t.Counters[failuredb.CounterAudit] // the number of that event
+		q.Control.Version = t.Counters[failuredb.CounterAudit]     // the number of that event
+		if change.Action == queuestate.Pause && change.Why != "" { // a second pause without a reason keeps the first's
+			q.Control.PauseEvent = q.Control.Version
+		}
 		t.Upsert(failuredb.Row{Table: "source_controls", Key: "queue broker", Replace: "record"}, source.Queue, source.Broker, t.EncodeRecord(q.Control))
 		return nil
 	})

@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // refusesSurvey is a broker whose user may count a queue, and nothing else.
@@ -33,6 +35,25 @@ func TestQueue_says_why_it_does_not_move(t *testing.T) {
 	if got := f.run("queue", "orders", "-o", "json"); strings.Count(got.out, "\n") != 1 || got.errOut != "" {
 		t.Errorf("JSON has more than the counts: %+v", got)
 	}
+}
+
+func TestQueue_names_the_brake_if_many_have_failed_and_nobody_consumes(t *testing.T) {
+	f := newFake(t)
+	f.parkMany(20)
+	f.publishWork("orders")
+	f.want(f.run("queue", "orders"), cmdutil.ExitOK, "no consumer, perhaps because the brake has paused", "to do  Messages have failed here")
+}
+
+func TestQueue_names_a_pause_as_the_cause_with_its_reason(t *testing.T) {
+	o := newStoreFixture(t)
+	o.publishWork("orders")
+	o.watchOrders(0, 0)
+	for _, change := range []queuestate.Change{{Action: queuestate.Pause, Why: "bad deploy", Limits: &queues.Rules{}}, {Action: queuestate.Limit, Rate: 5}} {
+		change.By = "anna"
+		_, err := o.store.SourceQueues().Steer(t.Context(), watchedOrders, change)
+		o.must(err)
+	}
+	o.wantUnsaid(o.runLine("queue orders", cmdutil.ExitOK, "why paused:   bad deploy", "because anna has paused it"), "Start the service", "error HF130")
 }
 
 func TestQueue_prints_the_counts_if_the_doctor_is_refused(t *testing.T) {

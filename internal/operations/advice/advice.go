@@ -40,6 +40,9 @@ type Queue struct {
 	// Braked is true if the consumer is known to have paused itself because most messages fail (its "brake").
 	Braked bool
 
+	// PausedBy is the operator whose pause stops its consumers, or is empty.
+	PausedBy string
+
 	// Releases are the versions of the service that the consumers ran at ReleasesAt. It is empty unless every consumer
 	// reports one.
 	Releases   []string

@@ -63,7 +63,7 @@ func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
 		if !failedHere {
 			continue
 		}
-		if q.Consumers == 0 || q.Braked {
+		if q.Consumers == 0 || q.Braked || q.PausedBy != "" {
 			e.stoppedQueue = &q
 			e.failingRelease = KnownRelease(span.LastRelease)
 			e.canRollBack = a.canRollBack(&q, e.failingRelease)

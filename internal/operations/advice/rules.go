@@ -181,6 +181,9 @@ func (e evidence) adviseStoppedConsumer() Advice {
 	if e.failingRelease != "" && e.canRollBack {
 		fix = "Fix or roll back " + e.failingRelease
 	}
+	if by := e.stoppedQueue.PausedBy; by != "" {
+		return Advice{Do: fix + ", and then resume " + e.stoppedQueue.Name, Because: "It takes no messages, because " + by + " has paused it."}
+	}
 	if e.stoppedQueue.Braked {
 		return Advice{
 			Do:      fix + ": the brake has paused " + e.stoppedQueue.Name,
@@ -202,7 +205,12 @@ func (e evidence) adviseStoppedConsumer() Advice {
 func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 	var nextReturn time.Time
 	for _, q := range queues {
-		if q.Consumers == 0 {
+		switch {
+		case q.PausedBy != "":
+			return Advice{Do: "Fix the cause, and then resume " + q.Name, Because: "It takes no messages, because " + q.PausedBy + " has paused it."}
+		case q.Braked:
+			return Advice{Do: "Fix the cause: the brake has paused " + q.Name, Because: "Most of its messages failed."}
+		case q.Consumers == 0:
 			return Advice{Do: "Check the consumer of " + q.Name, Because: "It takes no messages now. It may be down, or paused by the brake or for the outage: its /health says which."}
 		}
 		if at := q.HoldEndsAt; at.After(now) && (nextReturn.IsZero() || at.Before(nextReturn)) {

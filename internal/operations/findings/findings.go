@@ -18,6 +18,9 @@ var (
 	// Examples are a missing consumer (HF020) and a stuck one (HF022).
 	shownByQueueState = strings.Fields("HF020 HF022 HF037 HF038 HF045 HF120 HF130 HF135 HF137")
 
+	// ofSlowness are those of them that only find consumers absent or slow, as they are on purpose during a pause.
+	ofSlowness = strings.Fields("HF020 HF022 HF037 HF045 HF130 HF135")
+
 	// aboutFailedMessages are the checks for failed messages that wait for a person, and for problems of the failure
 	// store. Those are shown elsewhere: as groups of errors, or as warnings of the store.
 	aboutFailedMessages = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
@@ -38,7 +41,7 @@ func Of(r doctor.Report, vhost string) (all []incident.DoctorFinding) {
 		isAcute := f.Severity == doctor.Error && slices.Contains(acuteChecks, f.ID)
 		all = append(all, incident.DoctorFinding{
 			ID: f.ID, Subject: f.Subject, Queue: queue, Summary: f.Summary,
-			Acute: isAcute && !isInOtherVHost, OfState: IsOfState(f),
+			Acute: isAcute && !isInOtherVHost, OfState: IsOfState(f), OfSlowness: slices.Contains(ofSlowness, f.ID),
 		})
 	}
 	return all
@@ -46,6 +49,31 @@ func Of(r doctor.Report, vhost string) (all []incident.DoctorFinding) {
 
 // IsOfState reports whether the state of a monitored queue shows the same problem as f.
 func IsOfState(f doctor.Finding) bool { return slices.Contains(shownByQueueState, f.ID) }
+
+// Explain returns the findings about one queue, with the restraint as the cause of those that it explains. The doctor
+// sees only the broker, so it would advise starting a service that somebody has paused. Explaining twice changes nothing.
+func Explain(all []doctor.Finding, by incident.Restraint) []doctor.Finding {
+	all = slices.Clone(all)
+	for i := range all {
+		f := &all[i]
+		if by.Cause == "" || !slices.Contains(ofSlowness, f.ID) || strings.HasSuffix(f.Summary, by.Cause) {
+			continue
+		}
+		if by.IsGuess {
+			f.Summary += ", perhaps because " + by.Cause
+			f.Remedy = append([]string{by.Advice + "."}, f.Remedy...)
+			continue
+		}
+		f.Severity = doctor.Info
+		f.Summary += ", because " + by.Cause
+		f.Notice = "its messages wait meanwhile"
+		f.Remedy = []string{by.Advice + "."}
+		f.Limits = ""
+		f.Runbook = ""
+	}
+	slices.SortStableFunc(all, worstFirst)
+	return all
+}
 
 // QueueOf returns the queue of vhost that a finding is about, or "".
 func QueueOf(f doctor.Finding, vhost string) string {

@@ -79,6 +79,9 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, v
 		source := Source{Broker: brokerName, Queue: f.Queue}
 		key := prefix + f.ID + "/" + f.Subject
 		isWatched := slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Source == source && !v.Unwatched })
+		if f.OfSlowness && slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Source == source && v.Restraint.Cause != "" }) {
+			continue
+		}
 		// If the queue's state shows the same problem, let that decide about an alarm: it knows what is normal there.
 		if isWatched && f.OfState {
 			o.addToQueueIncident(source, f)

@@ -218,6 +218,7 @@ type DoctorFinding struct {
 	Summary     string
 	Acute       bool // work has stopped or is being lost; other findings are not announced
 	OfState     bool // the state of a watched queue shows the same problem
+	OfSlowness  bool // it says only that the consumers are absent or slow, which a [Restraint] explains
 }
 
 // key is BROKER/QUEUE. With an empty Queue, it is a prefix of the keys of all queues of the broker.

@@ -12,6 +12,7 @@ type Verdict struct {
 	Due       bool     // the incident has lasted long enough to be announced
 	Reminder  string   // a suffix for [Entry.Event], so a new value announces the incident again
 	Lingers   bool     // the cause has gone, and the incident is only due because the queue has not caught up
+	Restraint Restraint
 
 	// These say how the broker has responded to the questions about this queue.
 	Answered     bool
@@ -34,6 +35,16 @@ type Verdict struct {
 
 	DeadLetters DeadLetterNews
 	Wave, Hold  Failures // its new dead letters, and its held messages
+}
+
+// Restraint is what slows or stops a queue's consumers on purpose: a pause, the brake or a rate limit. It is zero if
+// nothing does.
+type Restraint struct {
+	Cause  string // a clause about the queue, such as "it is limited to 3 a second"
+	Advice string
+
+	// IsGuess says that only signs suggest it, so the service may still be down.
+	IsGuess bool
 }
 
 // DeadLetterNews describes the latest dead letters of a queue.

@@ -14,10 +14,11 @@ type Control struct {
 	By      string `json:"by,omitempty"`      // who made that change
 
 	// Consumers obey a pause, Rate and PassBrakeUntil, if they send reports to serve, the monitoring server.
-	PausedAt  time.Time `json:"paused_at,omitzero"`
-	PausedBy  string    `json:"paused_by,omitempty"`
-	ResumedAt time.Time `json:"resumed_at,omitzero"`
-	Rate      float64   `json:"rate,omitempty"` // of all consumers together, in messages a second; 0 is no limit
+	PausedAt   time.Time `json:"paused_at,omitzero"`
+	PausedBy   string    `json:"paused_by,omitempty"`
+	PauseEvent int64     `json:"pause_event,omitempty"` // the number of the event in the audit log that has its reason
+	ResumedAt  time.Time `json:"resumed_at,omitzero"`
+	Rate       float64   `json:"rate,omitempty"` // of all consumers together, in messages a second; 0 is no limit
 
 	// A consumer's brake pauses it when most messages fail. The brake is off until PassBrakeUntil.
 	PassBrakeUntil time.Time `json:"pass_brake_until,omitzero"`
@@ -32,6 +33,9 @@ type Control struct {
 	TakenAt        time.Time `json:"taken_at,omitzero"`
 	SnoozedUntil   time.Time `json:"snoozed_until,omitzero"` // no alarm is sent until then
 }
+
+// PausedAction is the action of a pause in the audit log.
+const PausedAction = "queue paused"
 
 // Paused reports whether a pause is in force.
 func (c Control) Paused() bool { return !c.PausedAt.IsZero() }
@@ -65,13 +69,14 @@ func (c *Control) Apply(change Change, now time.Time) (action, detail string) {
 	case Pause:
 		c.PausedAt = earlier(c.PausedAt, now) // now, unless the queue is paused already
 		c.PausedBy = change.By
-		return "queue paused", ""
+		return PausedAction, ""
 	case Resume:
 		if c.Paused() {
 			c.ResumedAt = now
 		}
 		c.PausedAt = time.Time{}
 		c.PausedBy = ""
+		c.PauseEvent = 0
 		return "queue resumed", ""
 	case Limit:
 		c.Rate = change.Rate

@@ -10,7 +10,8 @@ import (
 // Detail is all that is known of one queue.
 type Detail struct {
 	Status
-	Why      string    `json:"why,omitempty"` // the reason that was given for the last change of Control
+	Why      string    `json:"why,omitempty"`       // the reason that was given for the last change of Control
+	PauseWhy string    `json:"pause_why,omitempty"` // the one for the pause that is in force
 	Replicas []Replica `json:"replicas"`
 	History  []Point   `json:"history"` // lacks the minutes in which nothing was seen
 
@@ -60,7 +61,7 @@ type Store interface {
 
 	Directory(ctx context.Context) (Directory, error)
 
-	// Record adds a poll to the queues' records, for a store that has no server to do that.
+	// Record adds a poll to the queues' records, without the incidents that a server would raise.
 	Record(ctx context.Context, seen incident.Survey) error
 
 	// SaveReplicas stores consumers' reports, whose times must be by this machine's clock. If changed is true, the

@@ -103,6 +103,7 @@ func (j *judge) findByStateRules() finding {
 func (j *judge) finalFinding() finding {
 	f := j.findByStateRules()
 	f = j.recovery.keepDueUntilCaughtUp(f)
+	f = j.blameLimit(f)
 	f = j.hold.holdInPlaceOf(f)
 	return j.wave.waveInPlaceOf(f)
 }

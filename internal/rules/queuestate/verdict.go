@@ -85,6 +85,7 @@ func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 		Due:       s.Due,
 		Reminder:  j.reminder(f),
 		Lingers:   f.lingers,
+		Restraint: s.Restraint(),
 
 		Answered:     gaveNumbers || t.Trouble == incident.Uncounted,
 		Unreachable:  !j.fresh && t.Trouble == incident.Unreachable,

@@ -34,6 +34,7 @@ func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err erro
 		LookedAt time.Time        `json:"looked_at"`
 		Error    string           `json:"error"`
 		Findings []doctor.Finding `json:"findings"`
+		Missed   bool             `json:"missed"`
 		Blind    []string         `json:"blind"`    // what could not be inspected
 		Standing []string         `json:"standing"` // Kafka partitions that make no progress, but may be healthy
 		Checks   int              `json:"checks"`   // how many have run
@@ -45,6 +46,9 @@ func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err erro
 	}
 	// serve does not know of --only and --skip, so it may have run more checks than the user has selected.
 	rep = doctor.Report{Checks: d.checks, Blind: page.Blind, Standing: page.Standing, Ran: min(page.Checks, len(d.checks))}
+	if page.Missed {
+		rep.Missed = []doctor.Source{sourceConsole}
+	}
 	// Apply --only and --skip. A newer serve may have checks that this program does not know, and their findings stay.
 	rep.Findings = slices.DeleteFunc(page.Findings, func(f doctor.Finding) bool {
 		isItsCheck := func(c doctor.Check) bool { return c.ID == f.ID }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // probeAfter is how long [lateCounts.probe] waits before it asks the broker. If the counts come sooner, it sends no
@@ -72,5 +73,5 @@ func (l lateCounts) print(r *cmdutil.Runtime) error {
 	return errors.Join(err, printReport(r, l.queue, findings.QueueReport{NotChecked: []string{
 		fmt.Sprintf("its counts: the broker did not answer all requests within %v; %s", answerWithin, hintToWaitLonger),
 		"its consumers, and why it may not move: holdfast doctor waits longer",
-	}}))
+	}}, incident.Restraint{}))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -71,10 +72,23 @@ func printCountsAndFindings(ctx, inTime context.Context, r *cmdutil.Runtime, arg
 	for _, s := range counts.summaries {
 		exam.queues = append(exam.queues, s.Queue)
 		exam.hasBacklog = exam.hasBacklog || s.Waiting > 0
+		if s.Failed >= minFailedForBrake {
+			exam.restraints[s.Queue] = mayBeBraked
+		}
 	}
 	exam.driver = session.Driver
 	exam.lacksAPI = lacksManagementAPI(inTime, session.Catalog)
 	return true, exam.print(ctx)
+}
+
+// minFailedForBrake is about how many messages must fail before a brake with the default settings trips.
+const minFailedForBrake = 10
+
+// mayBeBraked is for a queue in which that many have failed. A braked consumer leaves its queue, so without serve's
+// records nothing tells it from one that is down.
+var mayBeBraked = incident.Restraint{
+	Cause: "the brake has paused its consumer", IsGuess: true,
+	Advice: "Messages have failed here, and the brake pauses a consumer when most do. If its log or /health says braked, fix their error: the service is running",
 }
 
 // namedCounts has the counts of one queue, or of each group of a topic.

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 const (
@@ -36,12 +37,14 @@ type examination struct {
 	queues   []string
 	deadline time.Time
 
+	restraints map[string]incident.Restraint // by queue
+
 	hasBacklog bool // messages wait in one of the queues
 	lacksAPI   bool // the counts have already asked RabbitMQ's management API in vain
 }
 
 func newExamination(r *cmdutil.Runtime) *examination {
-	return &examination{Runtime: r, deadline: time.Now().Add(answerWithin)}
+	return &examination{Runtime: r, deadline: time.Now().Add(answerWithin), restraints: map[string]incident.Restraint{}}
 }
 
 // print runs the checks, and prints a report for each queue. A check that cannot be made is a line in the report, so
@@ -57,7 +60,7 @@ func (e *examination) print(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := printReport(e.Runtime, queue, reports[i]); err != nil {
+		if err := printReport(e.Runtime, queue, reports[i], e.restraints[queue]); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // maxEvidence is how many pieces of evidence are printed for a finding, which may list many connections or partitions.
@@ -25,7 +26,8 @@ type reportText struct {
 
 // printReport prints the broker's facts, the worst finding in full, a line for each other one, and what was not
 // checked.
-func printReport(r *cmdutil.Runtime, queue string, report findings.QueueReport) error {
+func printReport(r *cmdutil.Runtime, queue string, report findings.QueueReport, restraint incident.Restraint) error {
+	report.Findings = findings.Explain(report.Findings, restraint)
 	text := reportText{queue: queue, width: r.TextWidth()}
 	for _, fact := range slices.Concat(report.Activity, report.Lagging) {
 		trimmed := strings.TrimLeft(fact, " ")

@@ -21,14 +21,14 @@ func printStoredReport(ctx context.Context, store *storesession.Session, queue i
 	if err != nil {
 		report = uncheckedBecause(err)
 	}
-	return printReport(store.Runtime, queue.Queue, report)
+	return printReport(store.Runtime, queue.Queue, report, exam.restraints[queue.Queue])
 }
 
 // printReportWithoutServe runs the doctor against the broker while no serve runs, because the stored findings are as
 // old as serve's last run.
 func printReportWithoutServe(ctx context.Context, store *storesession.Session, queue incident.Source, exam *examination) error {
 	if !store.HasBroker() || isOtherBroker(store, queue.Broker) {
-		return printReport(store.Runtime, queue.Queue, uncheckedBecause(errors.New("no serve is running, and HOLDFAST_BROKER does not name this queue's broker")))
+		return printReport(store.Runtime, queue.Queue, uncheckedBecause(errors.New("no serve is running, and HOLDFAST_BROKER does not name this queue's broker")), incident.Restraint{})
 	}
 	store.Notef("no serve is running, so the rest comes from the broker in HOLDFAST_BROKER")
 	var printErr error
@@ -44,7 +44,7 @@ func printReportWithoutServe(ctx context.Context, store *storesession.Session, q
 		err = errors.New(noAnswerInTime)
 	}
 	if err != nil {
-		return printReport(store.Runtime, queue.Queue, uncheckedBecause(err))
+		return printReport(store.Runtime, queue.Queue, uncheckedBecause(err), incident.Restraint{})
 	}
 	return printErr
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -26,9 +25,14 @@ func (f *queueFlags) show(ctx context.Context, store *storesession.Session, args
 		if i > 0 && !store.JSON() {
 			store.Printf("")
 		}
-		if err := showQueueState(ctx, store, queue); err != nil {
+		detail, err := store.Sources.Get(ctx, queue)
+		if err == nil {
+			err = showQueueState(store, &detail)
+		}
+		if err != nil {
 			return err
 		}
+		exam.restraints[queue.Queue] = detail.Restraint()
 		if store.JSON() {
 			continue
 		}
@@ -44,18 +48,14 @@ func (f *queueFlags) show(ctx context.Context, store *storesession.Session, args
 
 // showQueueState prints a queue's state, its partitions, and its replicas, which are the consumers that report to
 // serve.
-func showQueueState(ctx context.Context, store *storesession.Session, queue incident.Source) error {
-	detail, err := store.Sources.Get(ctx, queue)
-	if err != nil {
-		return err
-	}
+func showQueueState(store *storesession.Session, detail *queuestate.Detail) error {
 	if store.JSON() {
 		return store.EmitJSON(struct {
 			storesession.LineType
 			queuestate.Detail
-		}{LineType: storesession.LineType{Type: "queue"}, Detail: detail})
+		}{LineType: storesession.LineType{Type: "queue"}, Detail: *detail})
 	}
-	printStatus(store, &detail.Status)
+	printStatus(store, detail)
 	printPartitions(store, detail.Partitions)
 	table := render.Table{Headers: []string{"REPLICA", "RELEASE", "STATE", "DONE/MIN", "FAILURES/MIN", "REPORTED"}}
 	for _, replica := range detail.Replicas {
@@ -65,7 +65,8 @@ func showQueueState(ctx context.Context, store *storesession.Session, queue inci
 	return nil
 }
 
-func printStatus(store *storesession.Session, s *queuestate.Status) {
+func printStatus(store *storesession.Session, detail *queuestate.Detail) {
+	s := &detail.Status
 	store.PrintTitle(fmt.Sprintf("%s on %s: %s", s.Queue, s.Broker, stateText(s)))
 	store.Printf("%s.", s.Reason)
 	printIncident(store, s)
@@ -86,6 +87,9 @@ func printStatus(store *storesession.Session, s *queuestate.Status) {
 	}
 	if settings := s.Control.Settings(); len(settings) > 0 {
 		store.Printf("settings:     %s. %s", strings.Join(settings, ", "), s.Confirmation())
+	}
+	if detail.PauseWhy != "" {
+		store.Printf("why paused:   %s", detail.PauseWhy)
 	}
 	for _, muted := range s.Control.Muted {
 		store.Printf("muted:        %s", muted.Label())

@@ -25,8 +25,8 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	var skipPreview bool
 	var field, why, hash string
 	cmd := &cobra.Command{
-		Use:     "erase",
-		Short:   "Erase one customer's data from the failure store; reads the value from stdin",
+		Use:   "erase",
+		Short: "Erase one customer's data from the failure store; reads the value from stdin",
 		Long: "Erase deletes the stored messages that have a value, such as an address, and takes the value out of groups,\n" +
 			"plans and the audit log. It reads the value from stdin.\n\n" +
 			"Serve checks the failed messages that are still on a broker. If some have the value, or a message could not\n" +

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/apirevision"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -126,8 +127,8 @@ type console struct {
 	reports         *reportReceiver                 // takes the reports of consumers
 	retrying        retryingCache                   // caches the searches of delay queues
 
-	heldReads   heldReadCache // caches the reads of hold queues
-	replayLocks replayLocks   // keep two simultaneous presses of Replay from making two plans
+	heldReads   failed.Cache[heldReadKey] // caches the reads of hold queues
+	replayLocks replayLocks               // keep two simultaneous presses of Replay from making two plans
 
 	lastForms sync.Map // the name of the memo of each user's last form, by userKey: see [requestContext.freeEarlierForm]
 

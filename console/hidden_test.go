@@ -189,6 +189,7 @@ func (s *hidingSite) request(h http.Handler, method, path string, form url.Value
 // paths fills in each message, group or plan.
 func (s *hidingSite) paths(r route) (paths []string) {
 	values := map[string][]string{"": {""}, "{file}": {"absent"}, "{plan}": {"1", "2"}}
+	values["{held}"] = []string{"absent"} // no serve reads a hold here: see TestNoListShowsWhatTheErrorOfAHeldMessageQuotes
 	all, err := s.store.Messages.List(s.Context(), "state:all", failures.Paging{})
 	s.must(err)
 	for _, m := range all.Items {

@@ -84,7 +84,7 @@ func resumeOn(rc *requestContext, b Broker, queue string) (actionResult, error) 
 		return actionResult{}, err
 	}
 	// The cached reads of the hold are about to become wrong.
-	defer rc.heldReads.forget()
+	defer rc.heldReads.Forget()
 	outcome, err := checker.Resume(rc.ctx, driver, holdQueue, queue, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err == nil && retrying > 0 {
 		var woken triage.Outcome

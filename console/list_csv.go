@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -73,7 +74,7 @@ func messagesCSV(rc *requestContext) (rawResponse, error) {
 		return nil, err
 	}
 	list := csvlist.Messages{
-		Search: rc.scopedStore.Messages.Search, Fields: rc.storeFor(Operator).Messages.Fields,
+		Lister: rc.failedLister(nil), Fields: rc.storeFor(Operator).Messages.Fields,
 		// The list is read page by page, and an age such as since:2h must mean the same time for each.
 		Filter: failures.Filter(filter.FixTimes(string(rc.params.filter()), time.Now())), Columns: chosen,
 	}
@@ -87,12 +88,12 @@ func groupsCSV(rc *requestContext) (rawResponse, error) {
 		return nil, err
 	}
 	return streamCSVWithStoreGaps(rc, "groups.csv", func(w *csvlist.Writer) error {
-		list, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
+		list, err := rc.failedLister(nil).Groups(rc.ctx, failed.GroupQuery{Filter: rc.params.filter(), Limit: failed.AllGroups})
 		if err != nil {
 			return err
 		}
 		for i := range list.Groups {
-			rc.addSplitValue(&list.Groups[i])
+			rc.addSplitValue(&list.Groups[i].Group)
 		}
 		csvlist.AddUnread(w, probe.Unread) // adds a gap for the ungrouped messages
 		return csvlist.Groups(w, list)

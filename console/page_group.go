@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
@@ -24,24 +25,21 @@ import (
 // are stored or held.
 type groupPage struct {
 	advisedGroup
-	Waiting     int64            `json:"waiting"`           // its stored messages that are still failed
-	Example     string           `json:"example,omitempty"` // the whole error of a recent message
-	History     []failures.Event `json:"history"`           // from the audit log
-	List        messageList      `json:"list"`
-	Common      *columns.Common  `json:"common,omitempty"` // what the messages of List share; only for operators
-	MayOperate  bool             `json:"-"`                // the user operates at least one of its queues
-	Movable     int64            `json:"-"`                // those of Waiting that the user may edit or discard
-	Replayable  int64            `json:"-"`                // Movable, and the held messages that the user may replay
-	MayLackHeld bool             `json:"-"`                // Replayable may lack held messages
-	Sample      errorSample      `json:"-"`
-	Plans       []planPage       `json:"-"` // its open replays and discards, and one that has just ended
+	Waiting    int64            `json:"waiting"`           // its stored messages that are still failed
+	Example    string           `json:"example,omitempty"` // the whole error of a recent message
+	History    []failures.Event `json:"history"`           // from the audit log
+	List       messageList      `json:"list"`
+	Common     *columns.Common  `json:"common,omitempty"` // what the messages of List share; only for operators
+	MayOperate bool             `json:"-"`                // the user operates at least one of its queues
+	Movable    int64            `json:"-"`                // those of Waiting that the user may edit or discard
+	Replayable int64            `json:"-"`                // Movable, and the held messages that the user may replay
+	Answer     failed.Answer    `json:"-"`                // counts its failed messages
+	Sample     errorSample      `json:"-"`
+	Plans      []planPage       `json:"-"` // its open replays and discards, and one that has just ended
 
 	comparedFields map[int64]map[string]string // the fields of some messages, by number, from which Common is made
 	hasUncompared  bool                        // more messages may match than comparedFields has
 }
-
-// Failed counts its stored and its held messages.
-func (page groupPage) Failed() int64 { return page.Waiting + page.Held }
 
 func showGroup(rc *requestContext) (groupPage, error) {
 	id := rc.r.PathValue("group")
@@ -54,7 +52,9 @@ func showGroup(rc *requestContext) (groupPage, error) {
 
 func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	ofGroup := failures.Filter("").And("group", id)
-	var stillFailed groupList   // the group with only its failed messages; empty if it has none
+	var stillFailed failed.GroupList // the group with only its failed messages; empty if it has none
+	var s *snapshot
+	lister := rc.failedLister(nil)
 	var operated failures.Group // the group within the queues that the user operates
 
 	readGroup := func() (err error) {
@@ -62,8 +62,12 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		rc.addSplitValue(&page.Group)
 		return err
 	}
+	readSnapshot := func() (err error) { // for the advice
+		s, _, err = rc.loadSnapshot()
+		return err
+	}
 	readStillFailed := func() (err error) {
-		stillFailed, err = loadAdvisedGroup(rc, ofGroup)
+		stillFailed, err = lister.Groups(rc.ctx, failed.GroupQuery{Filter: ofGroup, Limit: 1})
 		return err
 	}
 	readPlans := func() (err error) {
@@ -84,19 +88,21 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		return err
 	}
 	readMessages := func() (err error) {
-		page.List, err = rc.listMessages(ofGroup, func(l *messageList) error { return page.addExampleAndFields(rc, ofGroup, l) })
+		page.List, err = rc.listMessages(lister, ofGroup, func(l *messageList) error { return page.addExampleAndFields(rc, ofGroup, l) })
 		page.List.Scope.AddRead("this group")
 		return err
 	}
 	// The functions take turns, so that their queries share round trips. They never run at once.
-	err = sqldb.Together(rc.ctx, readGroup, readStillFailed, readPlans, readOperated, readHistory, readMessages)
+	err = sqldb.Together(rc.ctx, readGroup, readSnapshot, readStillFailed, readPlans, readOperated, readHistory, readMessages)
+	if err != nil {
+		return page, err
+	}
 
 	// The page counts only the messages that are still failed, also by queue and by reason.
-	for _, g := range stillFailed.Failures { // at most one
+	for _, g := range rc.newGroupList(s.advisor.WithFilter(ofGroup), ofGroup, stillFailed).Failures { // at most one
 		page.Advice = g.Advice
 		page.Waiting = g.Count - g.Held
 		page.Held = g.Held
-		page.List.GroupHasHeld = g.Held > 0
 		page.heldExamples = g.heldExamples
 		page.Queues = g.Queues
 		page.Reasons = g.Reasons
@@ -111,7 +117,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	if page.MayOperate {
 		page.Movable = operated.States[failures.Waiting]
 	}
-	page.MayLackHeld = stillFailed.LacksHeld
+	page.Answer = stillFailed.Answer
 	page.Replayable = page.Movable
 	for _, example := range page.heldExamples {
 		if rc.canOperate(example.Source.Broker, example.Source.Queue) {
@@ -122,27 +128,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		hasMore := page.hasUncompared || int64(len(page.comparedFields)) < page.List.Count.N
 		page.Common = columns.Compare(page.comparedFields, hasMore)
 	}
-	return page, err
-}
-
-// loadAdvisedGroup returns a list with the one group that f names, with its advice and its held messages. It counts
-// only messages that are still failed.
-func loadAdvisedGroup(rc *requestContext, f failures.Filter) (groupList, error) {
-	var s *snapshot
-	var groups failures.GroupList
-	err := sqldb.Together(rc.ctx, func() (err error) {
-		s, _, err = rc.loadSnapshot()
-		return err
-	}, func() (err error) {
-		groups, err = rc.scopedStore.Groups.List(rc.ctx, f, 1)
-		return err
-	})
-	if err != nil {
-		return groupList{}, err
-	}
-	list := newGroupList(s.advisor.WithFilter(f), f, groups)
-	err = rc.addHeldIfCheap(&list, s)
-	return list, err
+	return page, nil
 }
 
 // addExampleAndFields reads an example of the error, and the fields from which Common is made.

@@ -2,14 +2,12 @@ package console
 
 import (
 	"cmp"
-	"context"
 	"math"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
-	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -29,23 +27,27 @@ type groupList struct {
 	// Scope says what was read and what was not, so that an empty list is no false all-clear.
 	Scope coverage.Scope `json:"scope,omitzero"`
 
-	// Unstored has the failed messages that the store does not have, if a program has asked for them.
-	Unstored *unstored.Messages `json:"unstored,omitempty"`
-
-	LacksHeld bool `json:"-"` // the counts may lack messages that are held on a broker
+	answered
 }
 
-func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
-	groups, err := rc.scopedStore.Groups.List(ctx, f, limit)
-	list := newGroupList(s.advisor.WithFilter(f), f, groups)
-	rc.addSplitValues(list.Failures)
-	return list, err
-}
-
-func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.GroupList) groupList {
-	list := groupList{Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Messages, Unchecked: groups.Unchecked}
+// newGroupList adds the advice to each group. On a page the groups include their held messages, and in the API they do
+// not.
+func (rc *requestContext) newGroupList(advisor *advice.Advisor, f failures.Filter, groups failed.GroupList) groupList {
+	list := groupList{
+		Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Read(), Unchecked: groups.InStore.Unchecked,
+		answered: newAnswered(groups.Answer, rc.params.flag("unstored")),
+	}
+	if rc.isAPI {
+		list.Total = groups.InStore.Total
+		list.Messages = groups.Stored
+		groups.Groups = nil
+		for _, g := range groups.InStore.Groups {
+			groups.Groups = append(groups.Groups, failed.Group{Group: g})
+		}
+	}
 	for _, g := range groups.Groups {
-		advised := advisedGroup{Group: g, Advice: advisor.ForGroup(&g)}
+		g.New = g.New || g.IsOnlyHeld()
+		advised := advisedGroup{Group: g.Group, Advice: advisor.ForGroup(&g.Group), Held: g.Held, heldExamples: g.Examples}
 		advised.Blanks = nil // the varying parts of the error are only shown to operators, on the group's own page
 		list.Failures = append(list.Failures, advised)
 	}
@@ -57,49 +59,24 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if err != nil {
 		return groupList{}, err
 	}
-	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id. The store returns
-	// all groups up to the end of the page, and those before the page are dropped.
+	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id. The list has all
+	// groups up to the end of the page, and those before the page are dropped.
 	page := rc.params.paging()
 	const defaultSize = 200
 	from := int(min(page.From, math.MaxInt32-maxPageSize)) // so that from + size cannot overflow
-	groups, err := rc.scopedStore.Groups.List(rc.ctx, rc.params.filter(), from+cmp.Or(page.Size, defaultSize))
-	end := len(groups.Groups)
-	groups.Groups = groups.Groups[min(from, end):]
-	list := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
+	end := from + cmp.Or(page.Size, defaultSize)
+	f := rc.params.filter()
+	groups, err := rc.failedLister(s).Groups(rc.ctx, failed.GroupQuery{Filter: f, Limit: end})
+	groups.Groups = groups.Groups[min(from, len(groups.Groups)):]
+	groups.InStore.Groups = groups.InStore.Groups[min(from, len(groups.InStore.Groups)):]
+	list := rc.newGroupList(s.advisor.WithFilter(f), f, groups)
 	rc.addSplitValues(list.Failures)
 	list.Warnings = rc.listWarnings(&status)
-	list.Scope = rc.listScope(&status)
+	list.Scope = groups.Scope(rc.listScope(&status))
 	list.Scope.AddGapIf(list.Unchecked.Count > 0, coverage.Unchecked)
-	list.Scope.AddGapIf(list.Messages.More, coverage.OutOfTime)
-	if from < end && end < list.Total {
-		list.Next = int64(end)
-	}
-	if err == nil && from == 0 { // held messages have no rank in the store, and are added to the first page
-		err = rc.addHeldIfCheap(&list, s)
-	}
-	if err == nil && rc.isAPI && rc.params.flag("unstored") {
-		list.Unstored, err = rc.findUnstored(s, list.Filter)
+	list.Scope.AddGapIf(groups.Stored.More, coverage.OutOfTime)
+	if shownTo := from + len(list.Failures); shownTo > from && shownTo < list.Total {
+		list.Next = int64(shownTo)
 	}
 	return list, err
-}
-
-// findUnstored describes the failed messages of f that the store does not have, such as those that are held on a
-// broker. The API returns them apart from the stored groups, whose counts stay as they are.
-func (rc *requestContext) findUnstored(s *snapshot, f failures.Filter) (*unstored.Messages, error) {
-	var states []queuestate.Status
-	var failedInHolds int64
-	for _, q := range s.queues {
-		if q.Status != nil {
-			states = append(states, *q.Status)
-			failedInHolds += q.failedInHold()
-		}
-	}
-	f = unstored.WithGroups(f, states, rc.queueSpellings()) // a topic in f also means its consumer groups
-	var read *unstored.Read                                 // without a complete read, the counts in the states are used
-	if failedInHolds > 0 {
-		if held := rc.awaitHeld(f, failedInHolds, &s.policy, heldReadWaitOfAPI); held.complete {
-			read = &unstored.Read{HeldCount: held.HeldCount, MayLackHolds: true}
-		}
-	}
-	return new(unstored.Of(f, states, rc.queueSpellings(), read)), nil
 }

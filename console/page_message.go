@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -33,7 +35,7 @@ import (
 // maxShownBytes is the most that a page shows of a body, a header or an error.
 const maxShownBytes = 64 << 10
 
-// messagePage shows one message of the failure store.
+// messagePage shows one message of the failure store, or a held one.
 type messagePage struct {
 	failures.Message
 	Title   string        `json:"title"` // of its group: the messages with the same error
@@ -44,6 +46,10 @@ type messagePage struct {
 
 	// Payload is only for operators.
 	Payload *payload `json:"payload,omitempty"`
+
+	// Key takes the place of Number for a held message. HoldEndsAt is when it returns to its queue, if that is known.
+	Key        string    `json:"key,omitempty"`
+	HoldEndsAt time.Time `json:"-"`
 
 	// Matched names the fields that have the words of the search which has led here.
 	Matched []string `json:"-"`
@@ -109,14 +115,10 @@ func buildMessagePage(rc *requestContext, maybeReveal func(*loadedMessage) error
 	if err != nil {
 		return page, err
 	}
-	m, err := rc.loadMessage(rc.params.number("number"), &status)
+	m, err := rc.loadRequested(&status)
 	if err == nil {
 		err = maybeReveal(&m)
 	}
-	if err != nil {
-		return page, err
-	}
-	s, err := rc.snapshotOfQueue(&status, &m.Summary)
 	if err != nil {
 		return page, err
 	}
@@ -132,7 +134,14 @@ func buildMessagePage(rc *requestContext, maybeReveal func(*loadedMessage) error
 			addTypedContent(&page.Record, &m, maxBytes)
 		}
 	}
-	err = page.addFromGroup(rc, s, &m)
+	if key := rc.heldKey(); key != "" {
+		page.addHeld(key, &m)
+		return page, nil
+	}
+	s, err := rc.snapshotOfQueue(&status, &m.Summary)
+	if err == nil {
+		err = page.addFromGroup(rc, s, &m)
+	}
 	return page, err
 }
 
@@ -148,10 +157,12 @@ func (page *messagePage) addFromGroup(rc *requestContext, s *snapshot, m *loaded
 	group := failures.Filter("").And("group", m.Group)
 	// The title and the advice are those of the message's group, narrowed to its own state and queue.
 	sameState := group.And("state", string(m.State))
-	siblings, err := rc.listGroups(rc.ctx, s, sameState.And("broker", m.Broker).And("queue", m.Queue), 1)
-	for _, g := range siblings.Failures { // at most one
+	sameQueue := sameState.And("broker", m.Broker).And("queue", m.Queue)
+	siblings, err := rc.scopedStore.Groups.List(rc.ctx, sameQueue, 1)
+	for _, g := range siblings.Groups { // at most one
+		page.Advice = s.advisor.WithFilter(sameQueue).ForGroup(&g)
+		rc.addSplitValue(&g)
 		page.Title = g.Label()
-		page.Advice = g.Advice
 	}
 	if m.State == failures.Waiting && len(s.advisor.Plans) > 0 {
 		page.Advice = advice.ForPlan(&s.advisor.Plans[0])
@@ -283,7 +294,14 @@ func (rc *requestContext) requestedMessage() (loadedMessage, error) {
 	if err != nil {
 		return loadedMessage{}, err
 	}
-	return rc.loadMessage(rc.params.number("number"), &status)
+	return rc.loadRequested(&status)
+}
+
+func (rc *requestContext) loadRequested(status *failures.Status) (loadedMessage, error) {
+	if rc.heldKey() != "" {
+		return rc.loadHeld(status)
+	}
+	return rc.loadMessage(rc.params.number("number"), status)
 }
 
 // revealHidden removes the masks from m, after it has recorded that in the audit log. It is the only way to show hidden
@@ -312,6 +330,9 @@ func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error 
 	if err != nil {
 		return err
 	}
+	if m.State == failures.Held { // it has no number
+		event.Detail += " of the held message " + m.ID
+	}
 	by := rc.whoAndWhy() // readers see its reason
 	by.Why = masked.Reason(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m.Stored, by.Why)
 	if err := rc.scopedStore.Record(rc.ctx, event, by); err != nil {
@@ -332,20 +353,23 @@ func downloadBody(rc *requestContext) (rawResponse, error) {
 		return nil, err
 	}
 	return func() error {
-		name := fmt.Sprintf("message-%d.bin", m.Number)
+		name := "message-" + cmp.Or(rc.heldKey(), fmt.Sprint(m.Number))
 		if m.bodyRedacted() {
-			name = fmt.Sprintf("message-%d-without-hidden-values.bin", m.Number)
+			name += "-without-hidden-values"
 		}
-		rc.setAttachment(name)
+		rc.setAttachment(name + ".bin")
 		_, _ = rc.w.Write(m.redacted.Message.Body) // an error means that the client has left
 		return nil
 	}, nil
 }
 
-// exportSummary is the last line of an export whose filter could not judge some messages, as with an unreadable body.
+// exportSummary is the last line of an export that lacks something: messages that the filter could not judge, as with
+// an unreadable body, or failed messages that the store does not have.
 type exportSummary struct {
 	Type      string           `json:"type"`
 	Unchecked triage.Unchecked `json:"unchecked"`
+	Held      int64            `json:"held,omitempty"`
+	NotRead   []failed.NotRead `json:"not_read,omitempty"`
 }
 
 var errLacksHiddenValues = httpErrorf(http.StatusConflict, "nothing was exported: a console leaves out hidden values, so the export could not "+
@@ -385,11 +409,20 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			}
 			return write(line)
 		})
-		if err != nil || uncheckedMessages.Count().Count == 0 {
+		if err != nil {
 			return err
 		}
-		return write(exportSummary{"summary", triage.Unchecked(uncheckedMessages.Count())})
+		return rc.writeExportSummary(triage.Unchecked(uncheckedMessages.Count()), write)
 	}), nil
+}
+
+func (rc *requestContext) writeExportSummary(notChecked triage.Unchecked, write func(any) error) error {
+	unstored, err := rc.failedLister(nil).Unstored(rc.ctx, rc.params.filter())
+	isCounted := func(n failed.NotRead) bool { return n.Failed > 0 }
+	if err != nil || (notChecked.Count == 0 && unstored.HeldCount == 0 && !slices.ContainsFunc(unstored.NotRead, isCounted)) {
+		return err
+	}
+	return write(exportSummary{"summary", notChecked, unstored.HeldCount, unstored.NotRead})
 }
 
 // refuseHiddenValues fails if a message that the request selects has hidden values.

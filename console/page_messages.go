@@ -14,13 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
-	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file lists the stored messages that match a filter, for the page of messages and for a group's page. Messages
+// This file lists the messages that match a filter, for the page of messages and for a group's page. Stored messages
 // are numbered in the order of their arrival. The first page pins the list to its newest message. Later ones are only
 // counted, so rows do not move under the user, and a replay or a discard takes what the user has seen.
 
@@ -36,6 +37,7 @@ type messageList struct {
 	Messages []failures.Summary `json:"messages"`
 	Next     int64              `json:"next,omitempty"` // where the next page begins, or 0
 	listColumns
+	answered
 
 	// These five say what the search could not see, as in [failures.Found].
 	SearchedTo time.Time `json:"searched_to,omitzero"`
@@ -66,7 +68,37 @@ type messageList struct {
 
 	AfterFirstPage bool `json:"-"`
 	MayOperate     bool `json:"-"`
-	GroupHasHeld   bool `json:"-"` // the group also has held messages, which a replay of the whole group takes too
+
+	searched failures.Filter // Filter, with the conditions of the page
+}
+
+// HeldRows returns the held messages that the page lists.
+func (l messageList) HeldRows() (rows []heldRow) {
+	for _, m := range l.Answer.HeldMessages {
+		row := heldRow{HeldMessage: m, Cells: make([]string, len(l.Columns))}
+		for i := 0; l.MayOperate && m.Fields != nil && i < len(l.Columns); i++ {
+			row.Cells[i] = columns.Cell(m.Fields, l.Columns[i])
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// Rows returns all messages on the page, the stored ones first.
+func (l messageList) Rows() []failures.Summary {
+	rows := slices.Clone(l.Messages)
+	for _, m := range l.Answer.HeldMessages {
+		rows = append(rows, m.Summary)
+	}
+	return rows
+}
+
+// Selection is the filter for an action on the whole list. Without stored messages, a list is not pinned.
+func (l messageList) Selection() failures.Filter { return cmp.Or(l.Pinned, l.searched, "state:failed") }
+
+// StillReturning returns the matches on the brokers that are not among the list's held messages.
+func (l messageList) StillReturning() *returning.Matches {
+	return l.Returning.Beyond(l.Answer.HeldMessages, l.Answer.HeldCount)
 }
 
 // IncludesSent reports whether a replay of the list would send messages that were sent once already.
@@ -76,9 +108,10 @@ func (l messageList) IncludesSent() bool {
 }
 
 type filterSuggestion struct {
-	Change string          `json:"change"` // how it differs from the user's filter, such as "in all states"
-	Filter failures.Filter `json:"filter"`
-	Count  failures.Count  `json:"count"`
+	Change string             `json:"change"` // how it differs from the user's filter, such as "in all states"
+	Filter failures.Filter    `json:"filter"`
+	Count  failures.Count     `json:"count"` // of the stored messages
+	All    queues.FailedCount `json:"all"`
 }
 
 // combineFilters returns a filter for the messages that match both. If the user's filter is invalid, it returns that
@@ -98,8 +131,8 @@ func andNumber(f failures.Filter, field string, n int64) failures.Filter {
 
 // listMessages lists the messages that match both the request's filter and pageFilter, which may be empty. readMore may
 // add details about the listed messages. It runs together with the list's last queries, so that they share round trips.
-// It is not called if the first page is empty.
-func (rc *requestContext) listMessages(pageFilter failures.Filter, readMore func(*messageList) error) (l messageList, err error) {
+// It is not called if the first page has no stored message.
+func (rc *requestContext) listMessages(lister failed.Lister, pageFilter failures.Filter, readMore func(*messageList) error) (l messageList, err error) {
 	l = messageList{
 		Filter: rc.params.filter(), UpTo: rc.params.number("upto"), Messages: []failures.Summary{},
 		AfterFirstPage: rc.params.number("from") != 0, MayOperate: rc.user.Role() >= Operator,
@@ -109,17 +142,17 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, readMore func
 	}
 	f := combineFilters(pageFilter, l.Filter)
 	if rc.params.flag("exact") { // a program wants its filter as it is written, without guesses or suggestions
-		return fillList(rc, l, pageFilter, f, readMore)
+		return fillList(rc, lister, l, pageFilter, f, readMore)
 	}
 	// If the filter's comparisons match nothing, but errors have that text, the list shows those messages instead.
-	l.FilterAsErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findMessages)
+	l.FilterAsErrorText, err = pasted.Resolve(rc.ctx, rc.scopedStore.Messages, f, rc.findStored)
 	if err != nil {
 		return l, err
 	}
 	if !l.FilterAsErrorText.Listed {
-		return fillList(rc, l, pageFilter, f, readMore)
+		return fillList(rc, lister, l, pageFilter, f, readMore)
 	}
-	l, err = fillList(rc, l, pageFilter, l.FilterAsErrorText.Filter, readMore)
+	l, err = fillList(rc, lister, l, pageFilter, l.FilterAsErrorText.Filter, readMore)
 	l.Unchecked = l.FilterAsErrorText.Unchecked
 	if rc.isAPI { // a script could pass Pinned on to a discard, without seeing that this filter is a guess
 		l.Pinned = ""
@@ -129,74 +162,76 @@ func (rc *requestContext) listMessages(pageFilter failures.Filter, readMore func
 
 // fillList searches for f, and completes l with the result. It needs pageFilter only to suggest other filters if the
 // list is empty.
-func fillList(rc *requestContext, l messageList, pageFilter, f failures.Filter, readMore func(*messageList) error) (_ messageList, err error) {
-	messages := rc.scopedStore.Messages
-	if l.UpTo != 0 {
-		// The request is for a list that was pinned earlier.
-		if l.Newer, err = messages.Count(rc.ctx, andNumber(f, "after", l.UpTo)); err != nil {
+func fillList(rc *requestContext, lister failed.Lister, l messageList, pageFilter, f failures.Filter, readMore func(*messageList) error) (_ messageList, err error) {
+	if l.UpTo != 0 { // the request is for a list that was pinned earlier
+		if l.Newer, err = rc.scopedStore.Messages.Count(rc.ctx, andNumber(f, "after", l.UpTo)); err != nil {
 			return l, err
 		}
-		f = andNumber(f, "upto", l.UpTo)
 	}
-	searchCtx, uncheckedMessages := unchecked.Collect(rc.ctx)
-	found, err := rc.findMessages(searchCtx, f, rc.params.paging())
+	l.searched = f
+	var storedFields map[int64]columns.Row
+	list, err := lister.Messages(rc.ctx, failed.MessageQuery{
+		Filter: f, Paging: rc.params.paging(), UpTo: l.UpTo, Quick: !rc.searchesToTheEnd(),
+		WithStored: func(list *failed.MessageList) error {
+			l.setStored(list)
+			return sqldb.Together(rc.ctx, func() (err error) {
+				storedFields, err = l.loadFields(rc)
+				return err
+			}, func() error { return readMore(&l) })
+		},
+	})
 	if err != nil {
 		return l, err
 	}
-	l.Messages = append(l.Messages, found.Items...)
-	l.Next = found.Next
-	l.SearchedTo = found.SearchedTo
-	l.Unread = found.Unread
-	l.LongBodies = found.LongBodies
-	l.UnreadableBodies = found.UnreadableBodies
-	l.Unchecked = found.Unchecked
-	l.Scope.AddSearch(&found)
-	loadColumns := func() (err error) {
-		l.listColumns, err = rc.loadColumns(f, l.Messages)
-		return err
+	l.setStored(&list)
+	const withRows = true
+	l.answered = newAnswered(list.Answer, withRows)
+	l.Scope.AddSearch(&list.Found)
+	l.Scope = list.Scope(l.Scope)
+	// Next is set if the search has run out of time, and then each suggestion would too.
+	if l.All.Failed <= 0 && l.Next == 0 && !l.AfterFirstPage && !rc.params.flag("exact") {
+		l.Wider = suggestFilters(rc, lister, pageFilter, l.Filter)
 	}
-	if len(found.Items) == 0 && !l.AfterFirstPage {
-		// Next is set if the search has run out of time, and then each suggestion would too.
-		if found.Next == 0 && !rc.params.flag("exact") {
-			l.Wider = suggestFilters(rc, pageFilter, l.Filter)
-		}
-		err = loadColumns()
-		return l, err
-	}
-	// Pin the list to the newest message of its first page. A later page without "upto" keeps the plain filter.
-	l.Pinned = f
-	if !l.AfterFirstPage {
-		l.UpTo = cmp.Or(l.UpTo, found.Items[0].Number)
-	}
-	if l.UpTo != 0 {
-		l.Pinned = f.Pinned(time.Now(), l.UpTo)
-	}
-	count := func() (err error) {
-		if l.Next != 0 || l.AfterFirstPage { // otherwise this page has all matches
-			l.Count, err = messages.Count(searchCtx, l.Pinned)
-			l.Unchecked = triage.Unchecked(uncheckedMessages.Count())
-		}
-		l.Count.N = max(l.Count.N, int64(len(found.Items))) // a count that has run out of time may be too low
-		return err
-	}
-	err = sqldb.Together(rc.ctx, loadColumns, count, func() error { return readMore(&l) })
-	return l, err
+	return l, l.chooseColumns(rc, storedFields)
 }
 
-// findMessages searches for a few seconds. With the parameter "whole", it goes on until the page is full.
-func (rc *requestContext) findMessages(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
-	if !rc.params.flag("whole") {
-		return rc.scopedStore.Messages.List(ctx, f, p)
+// setStored sets the fields that are about the stored messages.
+func (l *messageList) setStored(list *failed.MessageList) {
+	l.Pinned = list.Pinned
+	l.UpTo = list.UpTo
+	l.Count = list.Stored
+	l.Messages = append([]failures.Summary{}, list.Found.Items...)
+	l.Next = list.Found.Next
+	l.SearchedTo = list.Found.SearchedTo
+	l.Unread = list.Found.Unread
+	l.LongBodies = list.Found.LongBodies
+	l.UnreadableBodies = list.Found.UnreadableBodies
+	l.Unchecked = list.Found.Unchecked
+}
+
+// searchesToTheEnd reports whether the parameter "whole" asks to search until the page is full, and not only for a few
+// seconds.
+func (rc *requestContext) searchesToTheEnd() bool {
+	if rc.params.flag("whole") {
+		rc.changeToken = "" // turns off the page's updates, each of which would scan the store again
 	}
-	rc.changeToken = "" // turns off the page's updates, each of which would scan the store again
-	return rc.scopedStore.Messages.Search(ctx, f, p)
+	return rc.params.flag("whole")
+}
+
+// findStored searches the store for as long as the request allows.
+func (rc *requestContext) findStored(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
+	if rc.searchesToTheEnd() {
+		return rc.scopedStore.Messages.Search(ctx, f, p)
+	}
+	return rc.scopedStore.Messages.List(ctx, f, p)
 }
 
 // suggestFilters returns broader versions of f that match something: in all states, or without one of its parts.
-func suggestFilters(rc *requestContext, pageFilter, f failures.Filter) (all []filterSuggestion) {
+func suggestFilters(rc *requestContext, lister failed.Lister, pageFilter, f failures.Filter) (all []filterSuggestion) {
 	try := func(change string, other failures.Filter) {
-		if n, err := rc.scopedStore.Messages.Count(rc.ctx, combineFilters(pageFilter, other)); err == nil && n.N > 0 {
-			all = append(all, filterSuggestion{change, other, n})
+		answer, err := lister.With(failed.ReadNever).Count(rc.ctx, combineFilters(pageFilter, other))
+		if err == nil && answer.All().Failed > 0 {
+			all = append(all, filterSuggestion{change, other, answer.Stored, answer.All()})
 		}
 	}
 	if !f.Has("state") {
@@ -216,7 +251,7 @@ func withoutPart(f failures.Filter, i int) failures.Filter {
 }
 
 func showMessages(rc *requestContext) (messageList, error) {
-	l, err := rc.listMessages("", func(*messageList) error { return nil })
+	l, err := rc.listMessages(rc.failedLister(nil), "", func(*messageList) error { return nil })
 	if err != nil || l.AfterFirstPage {
 		return l, err
 	}
@@ -258,23 +293,36 @@ type listColumns struct {
 	Offered []string `json:"-"` // further fields that the user can add as columns
 }
 
-// loadColumns reads the columns for the listed messages, which f has selected.
-func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summary) (c listColumns, err error) {
+// loadFields reads the fields of the stored messages in the list, if the user gets any.
+func (l *messageList) loadFields(rc *requestContext) (rows map[int64]columns.Row, err error) {
+	// With "exact", a program says that it wants only the columns that it has asked for.
+	wantsNone := rc.params.flag("exact") && rc.params.text("columns") == "" && !rc.params.flag("fields")
+	if !l.MayOperate || len(l.Messages) == 0 || wantsNone {
+		return nil, nil
+	}
+	rows, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, l.Messages)
+	if rc.params.flag("fields") && err == nil {
+		l.Fields = rows
+		l.Compared, err = rc.comparedValues(l.searched, l.Messages)
+	}
+	return rows, err
+}
+
+// chooseColumns sets the columns and their cells. stored is from [messageList.loadFields].
+func (l *messageList) chooseColumns(rc *requestContext, stored map[int64]columns.Row) error {
 	const maxAutomatic, maxOffered = 4, 30
 	chosen, err := columns.Parse(rc.params.form["columns"]...)
 	if err != nil {
-		return c, httpErrorf(http.StatusBadRequest, "%v", err)
+		return httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	// With "exact", a program says that it wants only the columns that it has asked for.
-	wantsNoColumns := rc.params.flag("exact") && len(chosen) == 0 && !rc.params.flag("fields")
-	if rc.user.Role() < Operator || len(listed) == 0 || wantsNoColumns {
-		return c, nil
+	rows := stored
+	if !rc.isAPI { // the API has the fields of each held message instead
+		rows = l.Answer.WithHeldFields(stored)
 	}
-	rows, err := rc.storeFor(Operator).Messages.Fields(rc.ctx, listed)
-	if rc.params.flag("fields") && err == nil {
-		c.Fields = rows
-		c.Compared, err = rc.comparedValues(f, listed)
+	if stored == nil && len(rows) == 0 {
+		return nil
 	}
+	c := &l.listColumns
 	c.Columns = chosen
 	if len(chosen) == 0 {
 		c.Columns = columns.Differing(rows, maxAutomatic)
@@ -282,7 +330,7 @@ func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summa
 	c.Offered = slices.DeleteFunc(columns.Names(rows, maxOffered), func(name string) bool {
 		return slices.Contains(c.Columns, name) || strings.Contains(name, ",") // a comma would split the parameter
 	})
-	for _, m := range listed {
+	for _, m := range l.Messages {
 		cells := make([]string, len(c.Columns))
 		if row, permitted := rows[m.Number]; permitted {
 			for i, name := range c.Columns {
@@ -291,20 +339,21 @@ func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summa
 		}
 		c.Cells = append(c.Cells, cells)
 	}
-	return c, err
+	return nil
 }
 
 // Varies says which of the list's fixed columns differ between its rows. The page states the others once, above the
 // list. With a single row, all count as different.
 func (l messageList) Varies() map[string]bool {
 	varies := map[string]bool{}
-	for _, m := range l.Messages {
-		first := &l.Messages[0]
+	rows := l.Rows()
+	for _, m := range rows {
+		first := &rows[0]
 		for name, differs := range map[string]bool{
 			"error": m.Error != first.Error, "queue": m.Queue != first.Queue, "type": m.MessageType != first.MessageType,
 			"attempts": m.Attempts != first.Attempts, "host": m.Host != first.Host,
 		} {
-			varies[name] = varies[name] || differs || len(l.Messages) == 1
+			varies[name] = varies[name] || differs || len(rows) == 1
 		}
 	}
 	return varies
@@ -325,7 +374,7 @@ func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[strin
 // ShowsIDs reports whether the list needs a column of ids. The column is left out if fields tell the messages apart,
 // and the ids say nothing. That is so if Holdfast has parked all the messages, because it then makes up their ids.
 func (l messageList) ShowsIDs() bool {
-	notParkedByHoldfast := func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() }
+	notParkedByHoldfast := func(m failures.Summary) bool { return !broker.Reason(m.Reason).Valid() } // Messages has no held ones
 	return len(l.Columns) == 0 || slices.ContainsFunc(l.Messages, notParkedByHoldfast)
 }
 

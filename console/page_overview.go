@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -163,6 +164,11 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	if err != nil {
 		return page, err
 	}
+	groups, err := rc.failedLister(s).Groups(rc.ctx, failed.GroupQuery{Limit: consideredGroups, NewFirst: true})
+	if err != nil {
+		return page, err
+	}
+	s.recount(groups.Answer)
 	page = overviewPage{Troubles: rc.storeWarnings(&status), Status: status, Whole: rc.scopedStore.Whole()}
 	for _, inc := range s.incidents {
 		page.Incidents = append(page.Incidents, inc.Incident)
@@ -185,7 +191,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	}
 	page.Idle = slices.DeleteFunc(slices.Clone(s.queues), func(q queueStatus) bool { return !q.stalled() })
 	slices.SortStableFunc(page.Idle, func(a, b queueStatus) int { return cmp.Compare(b.Ready, a.Ready) })
-	err = page.addGroups(rc, s)
+	err = page.addGroups(rc, s, groups)
 	setNewGroupTitles(page.Queues, page.Failures)
 	page.Headline = page.chooseHeadline(ownTeamsFirst(rc))
 	page.List = newQueueList(&rc.params, page.Queues).shortened()
@@ -216,16 +222,9 @@ func setNewGroupTitles(all []queueStatus, groups []advisedGroup) {
 const consideredGroups = 50
 
 // addGroups adds the most urgent groups, and sets Top, Recurring or LastFailure.
-func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
+func (page *overviewPage) addGroups(rc *requestContext, s *snapshot, groups failed.GroupList) error {
 	const maxShown = 10
-	groups, err := rc.scopedStore.Groups.NewFirst(rc.ctx, "", consideredGroups)
-	if err != nil {
-		return err
-	}
-	page.groupList = newGroupList(s.advisor, "", groups)
-	if err := rc.addHeldIfCheap(&page.groupList, s); err != nil {
-		return err
-	}
+	page.groupList = rc.newGroupList(s.advisor, "", groups)
 	teamRank := ownTeamsFirst(rc)
 	slices.SortStableFunc(page.Failures, func(a, b advisedGroup) int {
 		return cmp.Or(b.urgency()-a.urgency(), teamRank(a.sources()...)-teamRank(b.sources()...), cmp.Compare(b.Count, a.Count))
@@ -420,7 +419,7 @@ func (page overviewPage) headlineHasTotal(isTemporary bool) bool {
 	case page.Top != nil:
 		groupsHaveAll := page.Failed == page.Messages.N
 		// If the groups lack the held messages, the template shows the total in place of the groups' count.
-		statesTotalInstead := page.LacksHeld && page.HeldFailed > 0
+		statesTotalInstead := page.Answer.LacksHeld() && page.HeldFailed > 0
 		return groupsHaveAll || statesTotalInstead
 	case len(page.DueOutages()) > 0: // it counts held messages
 		return false

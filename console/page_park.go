@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
@@ -74,7 +75,7 @@ func parkByHand(rc *requestContext) (parkPage, error) {
 	if page.Parked > 0 { // what the console has cached about the queue is now wrong
 		rc.pollAfterMove()
 		rc.suspects.Delete(page.Source)
-		rc.heldReads.forget()
+		rc.heldReads.Forget()
 		if rc.Mirror != nil {
 			_ = rc.Mirror.Refresh("") // copies the parked messages, unless that needs consent; /copy shows any problem
 		}
@@ -172,9 +173,9 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 	}
 	cached, _ := rc.suspects.Load(page.Source)
 	lastCheck, _ := cached.(cachedSuspects)
-	lifetime := brokerReadLifetime
+	lifetime := failed.ReadLifetime
 	if lastCheck.IsEmpty() {
-		lifetime = shortReadLifetime
+		lifetime = failed.ShortReadLifetime
 	}
 	if time.Since(lastCheck.at) > lifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), brokerTimeout)

@@ -477,7 +477,7 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 		}
 		if rc.isNewPlanEnd(p) {
 			rc.pollAfterMove()
-			rc.heldReads.forget()
+			rc.heldReads.Forget()
 		}
 	}
 	return shown, err

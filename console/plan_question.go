@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -101,15 +102,8 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 		}
 	}
 	page.Filter = r.Filter
-	err = page.addStored(rc, s, status.At)
-	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 {
-		// The store does not know a group that has only held messages.
-		err = nil
-	}
+	err = page.addMessages(rc, s, status.At)
 	page.Selects = page.Filter.Describe(status.At)
-	if err == nil {
-		err = rc.addHeld(&page.groupList, s.advisor.WithFilter(page.Filter), page.Held)
-	}
 	if err == nil && page.Total > 0 {
 		page.selection, err = rc.selectionOf(page.Filter, page.Held, &status)
 	}
@@ -122,28 +116,31 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	return page, err
 }
 
-// addStored adds the stored messages. It pins the filter to the newest of them, so that the plan takes no message that
-// arrives while the user is typing.
-func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time) error {
+// addMessages adds the stored messages, and those of page.Held. It pins the filter to the newest stored one, so that the
+// plan takes no message that arrives while the user is typing.
+func (page *draftPage) addMessages(rc *requestContext, s *snapshot, now time.Time) error {
 	// The searches share one record of the messages that the filter could not judge. The list of groups reports them.
 	searchCtx, _ := unchecked.Collect(rc.ctx)
-	newest, err := rc.scopedStore.Messages.Search(searchCtx, page.Filter, failures.Paging{Size: failures.Samples})
+	lister := failed.OfPlan(rc.scopedStore, page.Held)
+	newest, err := lister.Messages(searchCtx, failed.MessageQuery{Filter: page.Filter, Paging: failures.Paging{Size: failures.Samples}, OnlyRows: true})
 	if err != nil {
 		return err
 	}
-	if len(newest.Items) > 0 {
-		page.Filter = page.Filter.Pinned(now, newest.Items[0].Number)
+	if newest.UpTo != 0 {
+		page.Filter = page.Filter.Pinned(now, newest.UpTo)
 	}
-	page.Sample = newest.Items
+	page.Sample = newest.Found.Items
 	page.Compared, err = rc.comparedValues(page.Filter, page.Sample)
 	if err != nil {
 		return err
 	}
 	const maxGroups = 10
-	page.groupList, err = rc.listGroups(searchCtx, s, page.Filter, maxGroups)
+	groups, err := lister.Groups(searchCtx, failed.GroupQuery{Filter: page.Filter, Limit: maxGroups})
 	if err != nil {
 		return err
 	}
+	page.groupList = rc.newGroupList(s.advisor.WithFilter(page.Filter), page.Filter, groups)
+	rc.addSplitValues(page.Failures)
 	return page.countMalformed(searchCtx, rc.scopedStore)
 }
 
@@ -158,7 +155,7 @@ func (page *draftPage) countMalformed(ctx context.Context, store *failures.Store
 	}
 	others, err := store.Messages.Count(ctx, page.Filter+" -reason:"+failures.Filter(broker.ReasonMalformed))
 	if err == nil && !others.More {
-		page.Malformed = max(page.Messages.N-others.N, 0)
+		page.Malformed = max(page.Answer.Stored.N-others.N, 0)
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
@@ -66,9 +67,9 @@ type queueErrors struct {
 // unreadHeld are held messages that no card counts.
 type unreadHeld struct {
 	Count      int64
-	Error      string                 // of one of them
-	OffersRead bool                   // the broker bills each read, so the page offers one instead of making it
-	LeftOut    []failures.HeldLeftOut // what a read has left out, and why
+	Error      string           // of one of them
+	OffersRead bool             // the broker bills each read, so the page offers one instead of making it
+	LeftOut    []failed.NotRead // why a read has left them out
 }
 
 // addErrors fills page.Errors. s has only this queue.
@@ -85,45 +86,39 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, s 
 		isSelectedByFilter := letters.Topic == "" || slices.Contains(rc.copiedDeadLetterQueues(&page.Status), letters.Place)
 		return isSelectedByFilter
 	})
-	stored, err := rc.scopedStore.Groups.NewFirst(rc.ctx, errs.Filter, maxErrorCards)
+	const anyNumber = 0 // the page of one queue reads its hold, however long
+	list, err := rc.listerReadingUpTo(anyNumber, s).Groups(rc.ctx, failed.GroupQuery{Filter: errs.Filter, Limit: maxErrorCards, NewFirst: true})
 	if err != nil {
 		return err
 	}
-	groups := newGroupList(s.advisor, errs.Filter, stored)
+	s.recount(list.Answer) // so that the heading agrees with the cards
+	page.AllFailed = page.Status.Failed
+	groups := rc.newGroupList(s.advisor, errs.Filter, list)
 	rc.addSplitValues(groups.Failures)
-	held := errs.readHold(rc, s.queues[0], &status.Policy)
-	if err := rc.addHeld(&groups, s.advisor, held.HeldCount); err != nil {
-		return err
-	}
-	// The heading's count comes from the queue's state, which estimates the failed held messages from a sample, and may
-	// be older than the cards. A complete read is exact. So the heading takes its number, and agrees with the cards.
-	if held.hasAllOf(s.queues[0].failedInHold()) {
-		page.FailedParts.InHold = queues.CountFailed(held.Total)
-		s.storedFailures.Count(&page.Status) // computes Status.Failed anew
-		page.AllFailed = page.Status.Failed
-	}
-	errs.Count += groups.Messages.N // readHold may have set it to the number of unread held messages
+	errs.Count = list.Read().N
+	errs.addUnreadHeld(list.Answer, s.queues[0])
 	errs.Groups = groups.Total
 	sortByUrgency(groups.Failures)
 	errs.setSinceAndRelease(groups.Failures)
 	return errs.addCards(rc, groups.Failures, status)
 }
 
-// readHold reads the queue's held messages, and records in e those that stay unread. Where the broker bills a read, it
-// waits for the user to ask, with the parameter "read".
-func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held heldRead) {
-	inHold := q.failedInHold()
-	if inHold > 0 && !rc.readsForFree(q) && !rc.params.flag("read") {
-		e.UnreadHeld = unreadHeld{Count: inHold, Error: q.Hold.Error, OffersRead: true}
-		e.Count = inHold
-		return held
+// addUnreadHeld records the held messages of q that no card counts.
+func (e *queueErrors) addUnreadHeld(answer failed.Answer, q queueStatus) {
+	if q.failedInHold() <= 0 { // if they could not be counted, the queue's figures say so
+		return
 	}
-	held = rc.readHeld(e.Filter, inHold, policy)
-	e.MayLackHeld = !held.complete
-	if leftOut := held.failedLeftOut(); !held.complete || len(leftOut) > 0 {
-		e.UnreadHeld = unreadHeld{Count: max(inHold-held.Total, 0), Error: q.Hold.Error, LeftOut: leftOut}
+	for _, n := range answer.HeldNotRead() {
+		e.UnreadHeld.Count += max(n.Failed, 0)
+		e.UnreadHeld.Error = q.Hold.Error
+		if answer.OffersRead {
+			e.UnreadHeld.OffersRead = true
+			e.Count += max(n.Failed, 0)
+			continue
+		}
+		e.UnreadHeld.LeftOut = append(e.UnreadHeld.LeftOut, n)
+		e.MayLackHeld = e.MayLackHeld || !n.StaysHeld
 	}
-	return held
 }
 
 // setSinceAndRelease sets Since and Release from the first of the groups, if that one is new and its times are known. It
@@ -134,7 +129,7 @@ func (e *queueErrors) setSinceAndRelease(groups []advisedGroup) {
 	}
 	var all failures.Span
 	for _, span := range groups[0].Spans {
-		all = joinSpans(all, span)
+		all = failed.JoinSpans(all, span)
 	}
 	e.Since = all.FirstAt
 	e.Release = all.FirstRelease
@@ -442,17 +437,7 @@ func filterOfQueueOrFailureQueues(queue string, failureQueues []string) failures
 // page lists such errors separately. It takes them from the consumers' reports and, where those lack a text, from the
 // messages in the delay and hold queues on the broker.
 
-const (
-	maxRetryingErrors = 3
-
-	// brokerReadLifetime is how long the result of reading messages on a broker is reused. Otherwise an open page would
-	// read them at each update. On RabbitMQ, each read of a delay queue holds up its retries.
-	brokerReadLifetime = time.Minute
-
-	// shortReadLifetime is for a result that is empty or incomplete. The first failures may still be on their way to
-	// the queue that was read.
-	shortReadLifetime = 5 * time.Second
-)
+const maxRetryingErrors = 3
 
 // lacksErrorText reports whether messages fail, and the page has no text for their error. Only the retrying messages on
 // the broker can then say why.
@@ -523,7 +508,7 @@ func (c *retryingCache) get(source incident.Source, rules string) *retryingMessa
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.byQueue, func(_ incident.Source, r *retryingMessages) bool {
 		age := time.Since(r.At)
-		isOld := age > brokerReadLifetime || (r.Searched == 0 && age > shortReadLifetime)
+		isOld := age > failed.ReadLifetime || (r.Searched == 0 && age > failed.ShortReadLifetime) // the first failures may be on their way
 		return isOld || r.rules != rules
 	})
 	return c.byQueue[source]

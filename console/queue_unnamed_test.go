@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
@@ -69,24 +68,4 @@ func pageOfStoredLetters(t *testing.T, place string, letters []*broker.Stored) s
 		t.Fatal(err)
 	}
 	return markup.ReplaceAllString(doRequest(h, "operator", http.MethodGet, pageOfOrders).Body.String(), " ")
-}
-
-func TestAnExpiredCountOfAHoldStandsInForTheNext(t *testing.T) {
-	t.Parallel()
-	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(db.Close)
-	for failedInHolds, want := range map[int64]int64{6000: 6000, 6100: 6000, 0: 0} {
-		expired := &heldReadTask{done: make(chan struct{}), at: time.Now().Add(-brokerReadLifetime - time.Second)}
-		expired.heldRead = heldRead{HeldCount: failures.HeldCount{HeldPart: failures.HeldPart{Total: 6000}}, complete: true, failedInHolds: 6000}
-		close(expired.done)
-		cache := heldReadCache{tasks: map[heldReadKey]*heldReadTask{{}: expired}}
-		next := cache.get(failures.New(db).Plans, heldReadKey{}, failedInHolds)
-		<-next.done
-		if next == expired || next.previous.Total != want {
-			t.Errorf("with %d in the hold, %d stand in", failedInHolds, next.previous.Total)
-		}
-	}
 }

@@ -72,7 +72,7 @@ func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 func routes() []route { return slices.Concat(messageRoutes(), queueRoutes(), siteRoutes()) }
 
 func messageRoutes() []route {
-	listParams := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
+	listParams := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields", "unstored"}
 	planOptions := []string{
 		"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk",
 		"patience", "leave_doubtful", "refuse_key", "expiration",
@@ -83,7 +83,7 @@ func messageRoutes() []route {
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
 		newRoute("GET /status", Reader, showStatus, "The store's counters, queues and open plans").onlyAPI(),
 		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").stoppable(),
-		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q").stoppable(),
+		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q", "unstored").stoppable(),
 		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", listParams...).withPage("failure").inOneSnapshot().stoppable(),
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "previous_note", "link", "resolved", "mute", "team", "why"),
 		newRoute("POST /failures/{group}/join", Operator, joinGroup, "Show a group as part of another", "to", "why"),
@@ -92,7 +92,7 @@ func messageRoutes() []route {
 
 		newRoute("GET /find", Reader, quickSearch, "Search all states, and open the message if there is only one", "q").stoppable().onlyHTML(),
 		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", listParams...).withPage("messages").stoppable(),
-		newRoute("GET /messages.csv", Reader, messagesCSV, "All those messages as CSV, without hidden values", "q", "columns").stoppable(),
+		newRoute("GET /messages.csv", Reader, messagesCSV, "All those messages as CSV, without hidden values", "q", "columns", "unstored").stoppable(),
 		newRoute("GET /drained", Operator, streamDrained, "For the command: the messages that serve has stored from a queue, without hidden values", "broker", "queue").onlyAPI(),
 		newRoute("GET /search", Reader, showSearch, "How far your running request with this filter has got", "q").onlyAPI(),
 		newRoute("POST /search/stop", Reader, stopSearch, "Stop your running requests with this filter", "q").onlyAPI(),
@@ -100,6 +100,9 @@ func messageRoutes() []route {
 		newRoute("GET /messages/{number}/body", Operator, downloadBody, "The body as a file, without hidden values"),
 		newRoute("POST /messages/{number}/reveal", Operator, revealMessage, "One message with its hidden values; this is logged", "why").withPage("message").onlyReads(),
 		newRoute("POST /messages/{number}/original", Operator, fetchOriginal, "For the command: one whole message; this is logged if it has hidden values", "why").onlyAPI(),
+		newRoute("GET /held/{held}", Reader, showMessage, "One held message, which serve reads from its hold", "broker", "queue", "raw", "typed", "bytes").withPage("message"),
+		newRoute("GET /held/{held}/body", Operator, downloadBody, "Its body as a file, without hidden values", "broker", "queue"),
+		newRoute("POST /held/{held}/reveal", Operator, revealMessage, "One held message with its hidden values; this is logged", "broker", "queue", "why").withPage("message"),
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").onlyHTML(),
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").onlyHTML().onlyReads(),
 		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", editParams...),

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -30,9 +31,10 @@ const groupIDLength = 12
 // the list of matches.
 func quickSearch(rc *requestContext) (actionResult, error) {
 	f, found, err := rc.searchPasted()
-	hasOneStoredMatch := err == nil && len(found.Items) == 1 && found.Next == 0
-	if hasOneStoredMatch && !hasUnjudgedMessages(f, found) && !rc.hasMatchOnBroker(f) {
-		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number, "?found=", url.QueryEscape(string(f)))}, nil
+	if err == nil && found.Next == 0 && !hasUnjudgedMessages(f, found) {
+		if link := rc.linkToOnlyMatch(f, found.Items); link != "" {
+			return actionResult{Location: link + "found=" + url.QueryEscape(string(f))}, nil
+		}
 	}
 	// Elsewhere the first four characters of its id name a group. Here only the whole id does, because a short one may
 	// be an order number.
@@ -42,6 +44,24 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 		}
 	}
 	return actionResult{Location: "messages?q=" + url.QueryEscape(string(f))}, err
+}
+
+// linkToOnlyMatch returns the page of the one message that matches, ready for a further parameter, or else "". stored
+// has the matches in the store.
+func (rc *requestContext) linkToOnlyMatch(f failures.Filter, stored []failures.Summary) string {
+	unstored, err := rc.failedLister(nil).Unstored(rc.ctx, f)
+	hasUnreadHeld := slices.ContainsFunc(unstored.HeldNotRead(), func(n failed.NotRead) bool { return n.Failed > 0 })
+	// After an error, the list of matches reports it.
+	if err != nil || hasUnreadHeld || int64(len(stored))+unstored.HeldCount != 1 || rc.hasOtherMatchOnBroker(f, unstored) {
+		return ""
+	}
+	for _, m := range unstored.HeldMessages {
+		return heldLink(m, "") + "&"
+	}
+	for _, m := range stored {
+		return fmt.Sprint("messages/", m.Number, "?")
+	}
+	return ""
 }
 
 // hasUnjudgedMessages reports whether a filter with operators could not judge some messages, so that its one match may
@@ -110,8 +130,8 @@ func spacedWords(text string) string {
 	return " " + strings.Join(words, " ") + " "
 }
 
-// The store has no message that is held or retrying. So a search for a certain message also reads the hold and delay
-// queues, or the message would seem not to exist.
+// A list of failed messages has none that is retrying, or that its handler has postponed. So a search for a certain
+// message also reads the hold and delay queues, or the message would seem not to exist.
 
 // searchReturning searches the held and retrying messages of the user's queues. It returns nil unless f looks for a
 // certain message, for example by an id or a word. It also returns nil in the command holdfast console, whose lists say
@@ -148,13 +168,13 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 	return all
 }
 
-// hasMatchOnBroker reports whether a search that has found one stored message has a match on a broker, too.
-func (rc *requestContext) hasMatchOnBroker(f failures.Filter) bool {
+// hasOtherMatchOnBroker reports whether a search also matches a message that is retrying, or is held but not in listed.
+func (rc *requestContext) hasOtherMatchOnBroker(f failures.Filter, listed failed.Unstored) bool {
 	status, err := rc.scopedStore.BriefStatus(rc.ctx)
 	if err != nil {
 		return true // leads to the list of matches, which reports the error
 	}
-	found := rc.searchReturning(f, &status.Policy)
+	found := rc.searchReturning(f, &status.Policy).Beyond(listed.HeldMessages, listed.HeldCount)
 	return found != nil && found.Count > 0
 }
 

@@ -2,20 +2,17 @@ package csvlist
 
 import (
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const pageSize = 1000
-
-// AllGroups is the limit with which the store lists every group.
-const AllGroups = math.MaxInt32
 
 // Pages fetches one page of a list.
 type Pages[T any] func(failures.Paging) (failures.Page[T], error)
@@ -64,19 +61,22 @@ func Items(w *Writer, fetch Pages[failures.Item]) error {
 	})
 }
 
-// Groups writes a list of error groups. Make that list with the limit [AllGroups].
-func Groups(w *Writer, l failures.GroupList) error {
-	w.Header("group", "messages", "title", "queues", "reasons", "first_failed_at", "last_failed_at", "first_release", "last_release", "owner", "note", "link", "resolved_at", "muted_until")
-	AddUnchecked(w, l.Unchecked)
-	if l.Messages.More {
+// Groups writes a list of error groups. Make that list with the limit [failed.AllGroups]. The column "messages" counts the
+// stored messages, which programs rely on, and "all" includes the held ones.
+func Groups(w *Writer, l failed.GroupList) error {
+	w.Header("group", "messages", "title", "queues", "reasons", "first_failed_at", "last_failed_at", "first_release", "last_release", "owner", "note", "link", "resolved_at", "muted_until",
+		"held", "all")
+	AddUnchecked(w, l.InStore.Unchecked)
+	w.addLasting(l.Gaps()...)
+	if l.Stored.More {
 		w.AddGap("with this filter only the newest messages are counted, so groups may be missing")
 	}
 	if len(l.Groups) < l.Total {
 		w.AddGap(fmt.Sprintf("it has %d of %d groups", len(l.Groups), l.Total))
 	}
 	for _, g := range l.Groups {
-		err := w.Row(g.ID, g.Count, g.Label(), namesByCount(g.Queues), namesByCount(g.Reasons), timeUnless(g.Undated, g.FirstAt), timeUnless(g.Undated, g.LastAt),
-			g.FirstRelease, g.LastRelease, g.Owner, g.Note, g.Link, g.ResolvedAt, g.MutedUntil)
+		err := w.Row(g.ID, g.Count-g.Held, g.Label(), namesByCount(g.Queues), namesByCount(g.Reasons), timeUnless(g.Undated, g.FirstAt), timeUnless(g.Undated, g.LastAt),
+			g.FirstRelease, g.LastRelease, g.Owner, g.Note, g.Link, g.ResolvedAt, g.MutedUntil, g.Held, g.Count)
 		if err != nil {
 			return err
 		}
@@ -117,5 +117,5 @@ func timeUnless(unknown bool, at time.Time) time.Time {
 func AddStore(w *Writer, status *failures.Status) {
 	w.scope.AddGap(coverage.Behind(status)...)
 	const wholeStore = true
-	w.lastingGaps = coverage.OfStore(status, wholeStore).NotRead
+	w.addLasting(coverage.OfStore(status, wholeStore).NotRead...)
 }

@@ -5,8 +5,9 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 )
 
 // If a person chooses no columns, a list gets the automaticColumns fields that differ most among its first
@@ -16,9 +17,9 @@ const (
 	automaticSample  = 50
 )
 
-// Messages is a list of stored messages. Its functions are those of [failures.Messages].
+// Messages is a list of failed messages. Fields is that of [failures.Messages].
 type Messages struct {
-	Search  func(context.Context, failures.Filter, failures.Paging) (failures.Found, error)
+	Lister  failed.Lister
 	Fields  func(context.Context, []failures.Summary) (map[int64]map[string]string, error)
 	Filter  failures.Filter // without relative times, which would move from page to page
 	Columns []string        // the fields to show after messageColumns; may be empty
@@ -26,33 +27,41 @@ type Messages struct {
 
 var messageColumns = []string{"number", "id", "state", "failed_at", "broker", "queue", "group", "reason", "attempts", "error"}
 
-// Write writes all messages that match. It keeps only one page in memory.
+// Write writes all stored messages that match, and then the held ones, which have no number. It keeps only one page in
+// memory.
 func (l Messages) Write(ctx context.Context, w *Writer) error {
-	ctx, _ = unchecked.Collect(ctx) // so that all pages share one record of the messages that the filter cannot check
-	for page := (failures.Paging{Size: pageSize}); ; {
-		found, err := l.Search(ctx, l.Filter, page)
-		if err == nil && page.From == 0 {
-			err = l.begin(ctx, w, found)
+	return l.Lister.EachPage(ctx, l.Filter, pageSize, func(page *failed.MessageList) error {
+		if !w.Begun() {
+			if err := l.begin(ctx, w, page); err != nil {
+				return err
+			}
 		}
-		if err != nil {
+		AddUnchecked(w, page.Found.Unchecked)
+		if err := l.writePage(ctx, w, page.Found.Items); err != nil || page.Found.Next != 0 {
 			return err
 		}
-		AddUnchecked(w, found.Unchecked)
-		if err := l.writePage(ctx, w, found.Items); err != nil || found.Next == 0 {
-			return err
+		for _, m := range page.HeldMessages {
+			if err := l.writeRow(w, &m.Summary, m.Fields); err != nil {
+				return err
+			}
 		}
-		page.From = found.Next
-	}
+		return nil
+	})
 }
 
 // begin chooses the columns from the first page, records the gaps of the search, and writes the header.
-func (l *Messages) begin(ctx context.Context, w *Writer, first failures.Found) error {
+func (l *Messages) begin(ctx context.Context, w *Writer, page *failed.MessageList) error {
+	first := page.Found
 	if len(l.Columns) == 0 {
 		rows, err := l.Fields(ctx, first.Items[:min(len(first.Items), automaticSample)])
 		if err != nil {
 			return err
 		}
-		l.Columns = columns.Differing(rows, automaticColumns)
+		l.Columns = columns.Differing(page.WithHeldFields(rows), automaticColumns)
+	}
+	w.addLasting(page.Gaps()...)
+	if n := page.UnlistedHeld(); n > 0 {
+		w.addLasting("it lacks " + textfmt.Amount(n, "more held message"))
 	}
 	AddUnread(w, first.Unread)
 	if first.UnreadableBodies > 0 {
@@ -79,14 +88,18 @@ func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.S
 		}
 		n := countWritable(listed, rows)
 		for _, m := range listed[:n] {
-			fixed := []any{m.Number, m.ID, m.State, timeUnless(m.Undated, m.FailedAt), m.Broker, m.Queue, m.Group, m.Reason, unlessZero(m.Attempts), m.Error}
-			if err := w.Row(append(fixed, FieldCells(w, rows[m.Number], l.Columns)...)...); err != nil {
+			if err := l.writeRow(w, &m, rows[m.Number]); err != nil {
 				return err
 			}
 		}
 		listed = listed[n:]
 	}
 	return nil
+}
+
+func (l *Messages) writeRow(w *Writer, m *failures.Summary, row columns.Row) error {
+	fixed := []any{unlessZero(m.Number), m.ID, m.State, timeUnless(m.Undated, m.FailedAt), m.Broker, m.Queue, m.Group, m.Reason, unlessZero(m.Attempts), m.Error}
+	return w.Row(append(fixed, FieldCells(w, row, l.Columns)...)...)
 }
 
 // countWritable returns how many of the listed messages can be written with these rows. It stops at the first message

@@ -71,6 +71,9 @@ func (w *Writer) Rows() int { return w.rows }
 // AddGap records what the file lacks.
 func (w *Writer) AddGap(why string) { w.scope.AddGap(why) }
 
+// addLasting records gaps that may last for good, such as a hold that is not read. They do not make a command fail.
+func (w *Writer) addLasting(gaps ...string) { w.lastingGaps = append(w.lastingGaps, gaps...) }
+
 // Gaps is empty if the file is complete.
 func (w *Writer) Gaps() string { return strings.Join(w.scope.NotRead, "; ") }
 

@@ -12,6 +12,7 @@
 package failed
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -87,12 +88,15 @@ type NotRead struct {
 
 	// MayNotMatch is true if the filter has conditions on single messages, which these may not meet.
 	MayNotMatch bool `json:"may_not_match,omitempty"`
+
+	// StaysHeld is true if a replay would not take these held messages either, as with secret ones.
+	StaysHeld bool `json:"-"`
 }
 
 // String returns a sentence such as "39 held messages of orders were not read: this broker bills each read".
 func (n NotRead) String() string {
 	if n.Failed < 0 {
-		return "the " + string(n.Kind) + "s of " + n.Queue + " could not be counted: " + n.Why
+		return "the " + string(n.Kind) + "s of " + cmp.Or(n.Queue, "all queues") + " could not be counted: " + n.Why
 	}
 	verb := " were not read: "
 	if n.Failed == 1 {
@@ -136,6 +140,18 @@ func (u Unstored) LacksHeld() bool { return len(u.HeldNotRead()) > 0 }
 // UnlistedHeld is how many of the held messages HeldMessages only counts.
 func (u Unstored) UnlistedHeld() int64 { return u.HeldCount - int64(len(u.HeldMessages)) }
 
+// WithHeldFields returns the fields of some stored messages, by number, together with those of the listed held ones.
+// From these a list chooses its columns. Held messages have no number, so they get negative keys.
+func (u Unstored) WithHeldFields(stored map[int64]map[string]string) map[int64]map[string]string {
+	all := cloneOrMake(stored)
+	for i, m := range u.HeldMessages {
+		if m.Fields != nil {
+			all[int64(-1-i)] = m.Fields
+		}
+	}
+	return all
+}
+
 // Gaps returns a sentence for each kind of message that was not read. It sums up the queues that could not be counted,
 // since a broker that is down has many.
 func (u Unstored) Gaps() (gaps []string) {
@@ -176,4 +192,11 @@ func (u Unstored) Recount(s *queuestate.Status) bool {
 		s.FailedParts.InHold = queues.CountFailed(n)
 	}
 	return isWhole
+}
+
+// Unknown is the unstored part where not even the queues could be listed.
+func Unknown(why string) Unstored {
+	c := collector{}
+	c.NotRead = []NotRead{{Kind: HeldMessages, Why: why, FailedCount: queues.CountFailed(queues.Uncounted)}}
+	return c.finish()
 }

@@ -215,6 +215,7 @@ func (c *collector) addHold(q Queue) {
 			n = queues.CountFailed(queues.Uncounted)
 		}
 		c.addNotRead(q.Status, HeldMessages, n, l.Why)
+		c.NotRead[len(c.NotRead)-1].StaysHeld = !l.Missed
 	}
 }
 

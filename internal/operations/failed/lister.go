@@ -113,6 +113,9 @@ type MessageQuery struct {
 	// Quick ends the search of the store after a few seconds, even if the page is not full. It needs [OfStore].
 	Quick bool
 
+	// OnlyRows is for a sample. The store is not counted, so Stored is only a lower bound.
+	OnlyRows bool
+
 	// WithStored may read more about the stored messages of the page. It runs together with their count, so that the two
 	// share round trips. It is not called if the first page has none.
 	WithStored func(*MessageList) error
@@ -177,7 +180,9 @@ func (l Lister) searchStore(ctx context.Context, q MessageQuery, list *MessageLi
 	}
 	list.Pinned = list.pin(f)
 	count := func() (err error) {
-		if list.Found.Next != 0 || !isFirstPage { // otherwise this page has all matches
+		hasOtherPages := list.Found.Next != 0 || !isFirstPage
+		list.Stored.More = hasOtherPages
+		if hasOtherPages && !q.OnlyRows {
 			list.Stored, err = l.messages.Count(ctx, list.Pinned)
 			list.Found.Unchecked = triage.Unchecked(notChecked.Count())
 		}

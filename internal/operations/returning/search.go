@@ -76,8 +76,28 @@ type Match struct {
 type Matches struct {
 	Messages    []Match  `json:"messages,omitempty"`     // the latest failures first
 	Count       int      `json:"count"`                  // all matches, including those beyond maxListed
+	Held        int      `json:"held"`                   // the part of Count that is held
 	Searched    int      `json:"searched"`               // how many messages were checked
 	NotSearched []string `json:"not_searched,omitempty"` // tells people which were not, and why
+}
+
+// Beyond returns the matches that a list of failed messages does not have already. That list has so many held ones. It
+// lacks those that a handler has postponed, or that serve has not counted yet. m may be nil.
+func (m *Matches) Beyond(listed []failures.HeldMessage, heldCount int64) *Matches {
+	if m == nil {
+		return nil
+	}
+	rest := *m
+	shared := min(m.Held, int(heldCount))
+	rest.Count -= shared
+	rest.Held -= shared
+	rest.Messages = slices.DeleteFunc(slices.Clone(m.Messages), func(match Match) bool {
+		isListed := func(h failures.HeldMessage) bool {
+			return h.Broker == match.Broker && h.Queue == match.Queue && h.ID == match.ID
+		}
+		return match.State == held && (rest.Held == 0 || slices.ContainsFunc(listed, isListed))
+	})
+	return &rest
 }
 
 // Unsearched is the result where nothing could be searched.
@@ -268,6 +288,9 @@ func (s *search) add(m Match) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.found.Count++
+	if m.State == held {
+		s.found.Held++
+	}
 	if len(s.found.Messages) < maxListed {
 		s.found.Messages = append(s.found.Messages, m)
 	}

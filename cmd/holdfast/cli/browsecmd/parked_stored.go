@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -46,7 +46,7 @@ func (l storeListing) print(ctx context.Context) error {
 // printSource answers for one work queue in the same form as with a broker: a headline, the groups of messages that
 // have the same error, and the next steps.
 func (l storeListing) printSource(ctx context.Context, source string) error {
-	list, err := searchcmd.ListFailed(ctx, l.store, l.filter, render.MaxGroups)
+	list, err := l.store.Failed().Groups(ctx, failed.GroupQuery{Filter: l.filter, Limit: render.MaxGroups})
 	if err != nil {
 		return err
 	}
@@ -56,11 +56,11 @@ func (l storeListing) printSource(ctx context.Context, source string) error {
 		nextSteps{steps: []nextStep{step}}.print(l.Runtime)
 		return err
 	}
-	fmt.Fprintln(l.Stdout, l.Heading(render.Printable(source)+": "+l.countsText(ctx, source, list.FailedCount)))
+	fmt.Fprintln(l.Stdout, l.Heading(render.Printable(source)+": "+l.countsText(ctx, source, list.All())))
 	if err := groupblock.Print(&l.Printer, l.blocks(ctx, list)); err != nil {
 		return err
 	}
-	list.PrintNotes(l.store)
+	searchcmd.PrintNotes(l.store, list.Notes)
 	plancmd.PrintOpenPlans(l.store)
 	l.store.WarnIfIncomplete()
 	if more := list.Total - len(list.Groups); more > 0 {
@@ -76,18 +76,18 @@ func (l storeListing) printSource(ctx context.Context, source string) error {
 
 // countsText counts the failed messages. If serve watches the queue on just one broker, it adds serve's counts of those
 // that are retrying and waiting.
-func (l storeListing) countsText(ctx context.Context, source string, failed queues.FailedCount) string {
+func (l storeListing) countsText(ctx context.Context, source string, count queues.FailedCount) string {
 	watched, _ := l.store.Sources.List(ctx) // After an error, the text counts only the store, and says so.
 	watched = slices.DeleteFunc(watched, func(s queuestate.Status) bool { return s.Queue != source })
 	if len(watched) != 1 {
-		return failed.FailedMessages() + " in the store"
+		return count.FailedMessages() + " in the store"
 	}
 	status := watched[0]
-	summary := queuesession.Summary{Waiting: status.Backlog, Retrying: status.Retrying, Postponed: status.Postponed, FailedCount: failed}
+	summary := queuesession.Summary{Waiting: status.Backlog, Retrying: status.Retrying, Postponed: status.Postponed, FailedCount: count}
 	return summary.Headline()
 }
 
-func (l storeListing) blocks(ctx context.Context, list searchcmd.FailedGroups) (all []groupblock.Block) {
+func (l storeListing) blocks(ctx context.Context, list failed.GroupList) (all []groupblock.Block) {
 	for _, g := range list.Groups {
 		block := groupblock.OfStored(&g.Group)
 		block.AtLeast = list.IsPartial()
@@ -102,10 +102,10 @@ func (l storeListing) blocks(ctx context.Context, list searchcmd.FailedGroups) (
 
 // advise returns the commands that show and replay one group. It takes the first that is not secret by the setting
 // sensitive_keys, because a replay refuses secret messages.
-func (l storeListing) advise(ctx context.Context, list searchcmd.FailedGroups) (steps []nextStep, err error) {
-	isSecret := func(g unstored.Group) bool { return searchcmd.IsSecretGroup(l.store, &g.Group) }
+func (l storeListing) advise(ctx context.Context, list failed.GroupList) (steps []nextStep, err error) {
+	isSecret := func(g failed.Group) bool { return searchcmd.IsSecretGroup(l.store, &g.Group) }
 	g := list.Groups[0] // In case all are secret.
-	if i := slices.IndexFunc(list.Groups, func(g unstored.Group) bool { return !isSecret(g) }); i >= 0 {
+	if i := slices.IndexFunc(list.Groups, func(g failed.Group) bool { return !isSecret(g) }); i >= 0 {
 		g = list.Groups[i]
 	}
 	ofGroup := l.filter.And("group", g.ID)

@@ -88,11 +88,7 @@ func show(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, operands []strin
 // showFromStore prints the message of the failure store that has this number or id.
 func showFromStore(cmd *cobra.Command, r *cmdutil.Runtime, f *showFlags, id string) error {
 	run := f.queueFlags.Store.RunE(r, func(ctx context.Context, store *storesession.Session, _ []string) error {
-		number, err := searchcmd.ResolveMessage(ctx, store, id)
-		if err != nil {
-			return err
-		}
-		return searchcmd.ShowStored(ctx, store, number, f.onlyBody)
+		return searchcmd.Show(ctx, store, id, f.onlyBody)
 	})
 	operands := []string{id}
 	err := run(cmd, operands)

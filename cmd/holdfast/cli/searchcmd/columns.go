@@ -11,38 +11,54 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 )
 
 // listWithColumns prints messages as a table, or as JSON lines. The table's extra columns are the fields in names, such
 // as body.customer.id, or else the fields that differ between the messages.
-func listWithColumns(ctx context.Context, session *storesession.Session, messages []failures.Summary, showStates bool, names []string) error {
-	fields, err := session.Messages.Fields(ctx, messages)
+func listWithColumns(ctx context.Context, session *storesession.Session, list *failed.MessageList, showStates bool, names []string) error {
+	fields, err := session.Messages.Fields(ctx, list.Found.Items)
 	if err != nil {
 		return err
 	}
+	var rows []failures.HeldMessage // a stored message has no Key
+	var messages []failures.Summary
+	for _, m := range list.Found.Items {
+		rows = append(rows, failures.HeldMessage{Summary: m, Fields: fields[m.Number]})
+	}
+	rows = append(rows, list.HeldMessages...)
+	for _, row := range rows {
+		messages = append(messages, row.Summary)
+	}
 	if len(names) == 0 && !session.JSON() {
-		names = columns.Differing(fields, maxExtraColumns(session, messages))
+		names = columns.Differing(list.WithHeldFields(fields), maxExtraColumns(session, messages))
 	}
 	var heads []string
 	for _, name := range names {
 		heads = append(heads, render.Printable(name))
 	}
 	t := render.Table{Headers: slices.Concat([]string{"NUMBER", "ID", "STATE", "AGE", "QUEUE", "REASON"}, heads, []string{"ERROR"})}
-	for _, m := range messages {
-		cells, valuesForJSON := columns.Select(fields[m.Number], names)
+	for _, row := range rows {
+		m := row.Summary
+		cells, valuesForJSON := columns.Select(row.Fields, names)
+		lineType := "stored"
+		if row.Key != "" { // programs expect the store to have the message of a line "stored"
+			lineType = "held"
+		}
 		session.EmitIfJSON(struct {
 			storesession.LineType
 			failures.Summary
+			Key     string            `json:"key,omitempty"`
 			Columns map[string]string `json:"columns,omitempty"`
-		}{storesession.LineType{Type: "stored"}, m, valuesForJSON})
-		if !showStates {
+		}{storesession.LineType{Type: lineType}, m, row.Key, valuesForJSON})
+		if !showStates && len(list.HeldMessages) == 0 {
 			m.State = "" // PrintRows drops an empty column
 		}
 		if m.MaybeTwice {
 			m.Error = "(may be here twice) " + m.Error
 		}
 		fixed := []string{
-			fmt.Sprint(m.Number), m.ID, storesession.DisplayName(m.State), ageOrDash(session, m.Undated, m.FailedAt),
+			cmp.Or(row.Key, fmt.Sprint(m.Number)), m.ID, storesession.DisplayName(m.State), ageOrDash(session, m.Undated, m.FailedAt),
 			cmp.Or(m.Queue, "(unknown)"), m.Reason,
 		}
 		t.AddRow(slices.Concat(fixed, cells, []string{m.Error})...)

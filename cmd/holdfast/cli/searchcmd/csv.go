@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 )
 
 // WriteMessagesCSV prints the messages that match, with the chosen fields or else those that differ.
@@ -14,7 +15,7 @@ func WriteMessagesCSV(ctx context.Context, session *storesession.Session, f fail
 		return err
 	}
 	// Pinned keeps out the messages that arrive while the pages are read.
-	list := csvlist.Messages{Search: session.Messages.Search, Fields: session.Messages.Fields, Filter: f.Pinned(session.Snapshot.At, session.Snapshot.Newest), Columns: columnNames}
+	list := csvlist.Messages{Lister: session.Failed(), Fields: session.Messages.Fields, Filter: f.Pinned(session.Snapshot.At, session.Snapshot.Newest), Columns: columnNames}
 	return session.WriteCSV(limit, func(w *csvlist.Writer) error {
 		csvlist.AddStore(w, &session.Snapshot.Status) // records any reasons why the store may lack messages
 		return list.Write(ctx, w)
@@ -23,19 +24,11 @@ func WriteMessagesCSV(ctx context.Context, session *storesession.Session, f fail
 
 // WriteGroupsCSV prints the groups of the messages that match.
 func WriteGroupsCSV(ctx context.Context, session *storesession.Session, f failures.Filter, limit int) error {
-	list, err := session.Groups.List(ctx, f, csvlist.AllGroups)
+	list, err := session.Failed().Groups(ctx, failed.GroupQuery{Filter: f, Limit: failed.AllGroups})
 	if err != nil {
 		return err
 	}
-	onBroker, err := session.Groups.Unstored(ctx, f)
-	if err != nil {
-		return err
-	}
-	// Programs rely on these columns to count only what the store has, so messages on the broker get just a warning.
-	noneStored := failures.Count{} // Failed adds its argument to the messages on the broker
-	if n := onBroker.Failed(noneStored); n.Failed > 0 {
-		defer session.Warnf("this leaves out %s that the store does not have: the other outputs include them", n.FailedMessages())
-	}
+	defer PrintNotes(session, list.Notes)
 	defer session.WarnIfIncomplete()
 	return session.WriteCSV(limit, func(w *csvlist.Writer) error {
 		csvlist.AddStore(w, &session.Snapshot.Status)

@@ -2,7 +2,6 @@ package searchcmd
 
 import (
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -54,6 +53,13 @@ type storedGroupLine struct {
 	Common *columns.Common `json:"common,omitempty"` // the fields that its messages share; only for groups show
 }
 
+// heldGroupLine is a group of held messages in --output json. Its type is not "group", because programs expect the
+// store to have the messages of such a line.
+type heldGroupLine struct {
+	storesession.LineType
+	failed.HeldGroup
+}
+
 // overview shows the groups of the messages that match a filter.
 type overview struct {
 	*storesession.Session
@@ -66,7 +72,7 @@ func ShowOverview(ctx context.Context, session *storesession.Session, f failures
 }
 
 func (o overview) show(ctx context.Context, limit int) error {
-	list, err := ListFailed(ctx, o.Session, o.filter, limit)
+	list, err := o.Failed().Groups(ctx, failed.GroupQuery{Filter: o.filter, Limit: limit})
 	if err != nil {
 		return err
 	}
@@ -74,9 +80,9 @@ func (o overview) show(ctx context.Context, limit int) error {
 	defer o.warnOfQueueIncidents()
 	defer o.WarnIfIncomplete()
 	hasGroups := list.Total > 0
-	hasMessages := list.Failed > 0
+	hasMessages := list.All().Failed > 0
 	if o.JSON() || hasGroups || hasMessages { // in the default case below, listMessages gives this warning
-		defer storesession.WarnUnchecked(o.Runtime, list.Stored.Unchecked)
+		defer storesession.WarnUnchecked(o.Runtime, list.InStore.Unchecked)
 	}
 	switch {
 	case o.JSON():
@@ -89,12 +95,11 @@ func (o overview) show(ctx context.Context, limit int) error {
 	case hasMessages: // they are in no group, such as dead letters that were only counted on the broker
 		o.PrintTitle(o.totalText(list) + ".")
 	default:
-		// listMessages explains why nothing matches. It also prints the notes about Kafka topics, so drop them here.
+		// listMessages explains why nothing matches, and prints the notes.
 		err = listMessages(ctx, o.Session, o.filter, storesession.PageFlags{Paging: failures.Paging{Size: render.ShortList}})
-		topicNotes := missedTopicNotes(o.Session, o.filter)
-		list.Unstored.Notes = slices.DeleteFunc(list.Unstored.Notes, func(note string) bool { return slices.Contains(topicNotes, note) })
+		list.Notes = nil
 	}
-	list.PrintNotes(o.Session)
+	PrintNotes(o.Session, list.Notes)
 	plancmd.PrintOpenPlans(o.Session)
 	o.Printf("")
 	o.Printf("%s", o.CountersText())
@@ -105,7 +110,7 @@ func (o overview) show(ctx context.Context, limit int) error {
 }
 
 // suggestNextSteps suggests commands for the first group of the list.
-func (o overview) suggestNextSteps(ctx context.Context, first unstored.Group) error {
+func (o overview) suggestNextSteps(ctx context.Context, first failed.Group) error {
 	o.Notef("")
 	if first.IsOnlyHeld() { // the store has none of its messages, so groups show has nothing to add
 		if !incident.IsSecretTitle(first.Title) { // a replay refuses messages that are marked as secret
@@ -122,11 +127,11 @@ func (o overview) suggestNextSteps(ctx context.Context, first unstored.Group) er
 
 // emitGroups prints the list as JSON. Stored and held groups get separate lines, because programs rely on the type
 // "group" and the summary's "groups" and "messages" to count only what the store has.
-func (o overview) emitGroups(list FailedGroups) {
-	for _, g := range list.Stored.Groups {
+func (o overview) emitGroups(list failed.GroupList) {
+	for _, g := range list.InStore.Groups {
 		o.EmitIfJSON(storedGroupLine{storesession.LineType{Type: "group"}, g, nil})
 	}
-	for _, g := range list.Unstored.Held {
+	for _, g := range list.Held {
 		o.EmitIfJSON(heldGroupLine{storesession.LineType{Type: "held_group"}, g})
 	}
 	o.EmitIfJSON(struct {
@@ -135,10 +140,11 @@ func (o overview) emitGroups(list FailedGroups) {
 		Messages  failures.Count   `json:"messages"`
 		Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 		queues.FailedCount
-		Notes []string `json:"notes,omitempty"`
+		NotRead []failed.NotRead `json:"not_read,omitempty"`
+		Notes   []string         `json:"notes,omitempty"`
 	}{
-		o.StatusLine(o.Problems()), list.Stored.Total, list.Stored.Messages, list.Stored.Unchecked, list.FailedCount,
-		list.Unstored.Notes,
+		o.StatusLine(o.Problems()), list.InStore.Total, list.Stored, list.InStore.Unchecked, list.All(),
+		list.NotRead, list.Notes,
 	})
 }
 

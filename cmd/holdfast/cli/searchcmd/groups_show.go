@@ -3,6 +3,7 @@ package searchcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,9 +18,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
-// The command holdfast groups show prints everything about one group, which is the stored messages that failed for the
+// The command holdfast groups show prints everything about one group, which is the messages that failed for the
 // same reason.
 
 func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
@@ -28,34 +31,51 @@ func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 		Short: "Show everything about one group; four characters of its id are enough",
 		Args:  storesession.ExactArgs(1),
 		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
-			g, err := session.Groups.Get(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			history, err := session.Audit(ctx, failures.AuditFilter{Group: g.ID}, failures.Paging{Size: render.ShortList})
-			if err != nil {
-				return err
-			}
-			common, err := session.Groups.Common(ctx, g.ID) // the fields that its messages share; may be nil
-			if err != nil {
-				return err
-			}
-			o := overview{Session: session}
-			session.EmitIfJSON(storedGroupLine{storesession.LineType{Type: "group"}, g, common})
-			if !session.JSON() {
-				o.printDetails(g)
-				printCommonFields(session, common, g.ID)
-			}
-			session.PrintHistory(history.Items)
-			if history.Next != 0 {
-				session.Suggest("all actions", session.Command("audit --group "+g.ID, ""))
-			}
-			return o.suggestForGroup(ctx, g)
+			return overview{Session: session}.showGroup(ctx, args[0])
 		}),
 	}
 }
 
-func (o overview) printDetails(g failures.Group) {
+// groupDetailsLine is the group of holdfast groups show in --output json. Its FailedCount includes the Held messages, and
+// those that were not read.
+type groupDetailsLine struct {
+	storedGroupLine
+	queues.FailedCount
+	Held    int64            `json:"held"`
+	NotRead []failed.NotRead `json:"not_read,omitempty"`
+}
+
+func (o overview) showGroup(ctx context.Context, id string) error {
+	g, err := o.Groups.Get(ctx, id)
+	answer, countErr := o.Failed().Count(ctx, failures.Filter("").And("group", cmp.Or(g.ID, id)))
+	if errors.Is(err, failures.ErrNotFound) && answer.HeldCount > 0 { // the store does not know a group that is only held
+		return ShowOverview(ctx, o.Session, failures.Filter("").And("group", id))
+	}
+	if err := cmp.Or(err, countErr); err != nil {
+		return err
+	}
+	history, err := o.Audit(ctx, failures.AuditFilter{Group: g.ID}, failures.Paging{Size: render.ShortList})
+	if err != nil {
+		return err
+	}
+	common, err := o.Groups.Common(ctx, g.ID) // the fields that its stored messages share; may be nil
+	if err != nil {
+		return err
+	}
+	o.EmitIfJSON(groupDetailsLine{storedGroupLine{storesession.LineType{Type: "group"}, g, common}, answer.All(), answer.HeldCount, answer.NotRead})
+	if !o.JSON() {
+		o.printDetails(g, answer)
+		printCommonFields(o.Session, common, g.ID)
+	}
+	PrintNotes(o.Session, answer.Notes)
+	o.PrintHistory(history.Items)
+	if history.Next != 0 {
+		o.Suggest("all actions", o.Command("audit --group "+g.ID, ""))
+	}
+	return o.suggestForGroup(ctx, g)
+}
+
+func (o overview) printDetails(g failures.Group, answer failed.Answer) {
 	o.PrintTitle(groupBadges(g) + fingerprint.ShortTitle(g.Label()))
 	if codeLocation := fingerprint.Place(g.Label()); codeLocation != "" {
 		fmt.Fprintln(o.Stdout, o.Dim(render.Printable(codeLocation)))
@@ -70,7 +90,17 @@ func (o overview) printDetails(g failures.Group) {
 	out.Field("group", g.ID)
 	out.Field("split by", g.SplitBy)
 	out.Field("joined", strings.Join(g.Joined, ", "))
-	out.Field("messages", cmp.Or(strings.Join(storesession.StateCounts(g.States), ", "), "none"))
+	stored := cmp.Or(strings.Join(storesession.StateCounts(g.States), ", "), "none")
+	if answer.HeldCount > 0 {
+		verb := "are"
+		if answer.HeldCount == 1 {
+			verb = "is"
+		}
+		out.Field("messages", fmt.Sprintf("%s, of which %s %s held", answer.All().FailedMessages(), textfmt.Number(answer.HeldCount), verb))
+		out.Field("in the store", stored)
+	} else {
+		out.Field("messages", stored)
+	}
 	out.Field("queues", formatLargestCounts(g.Queues))
 	out.Field("reasons", formatLargestCounts(g.Reasons))
 	out.Field("first", o.failureTimeText(g, g.FirstAt)+releaseSuffix(g.FirstRelease))

@@ -16,24 +16,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 )
 
 // This file words the text output of holdfast groups: a headline, a few lines for each group of messages that failed
 // for the same reason, and a table of the queues.
 
-func (o overview) totalText(list FailedGroups) string {
+func (o overview) totalText(list failed.GroupList) string {
 	head := "Failed"
 	if o.filter != "" {
 		head = "Matching"
 	}
-	return fmt.Sprintf("%s: %s %s", head, list.FailedText(), textfmt.Noun(list.Failed, "message"))
+	return head + ": " + list.Text()
 }
 
 // headline sums up a list that has at least one group.
-func (o overview) headline(list FailedGroups) string {
+func (o overview) headline(list failed.GroupList) string {
 	text := o.totalText(list)
-	if ungrouped := list.Unstored.Ungrouped.Failed; ungrouped > 0 { // such as dead letters that were counted but not read
-		text += ", " + textfmt.Number(list.Failed-ungrouped) + " of them"
+	if list.Ungrouped.Failed > 0 { // such as dead letters that were counted but not read
+		text += ", " + textfmt.Number(list.Read().N) + " of them"
 	}
 	text += " in " + textfmt.Count(list.Total, "group") + ". "
 	g := list.Groups[0]
@@ -41,7 +42,7 @@ func (o overview) headline(list FailedGroups) string {
 	if list.Total == 1 {
 		return text + "It began " + began + "."
 	}
-	return text + fmt.Sprintf("The first has %s and began %s.", list.CountText(g), began)
+	return text + fmt.Sprintf("The first has %s and began %s.", groupblock.CountText(g.Count, list.IsPartial()), began)
 }
 
 // failedAgo says how long ago the first or last failure of g was. If some of its messages do not say when they failed,
@@ -68,7 +69,7 @@ func releaseSuffix(release string) string {
 }
 
 // printGroups gives each group several lines, as holdfast parked does.
-func (o overview) printGroups(ctx context.Context, list FailedGroups) {
+func (o overview) printGroups(ctx context.Context, list failed.GroupList) {
 	indent := strings.Repeat(" ", 11) // up to the title, past the count
 	for i, listed := range list.Groups {
 		g := listed.Group
@@ -89,7 +90,7 @@ func (o overview) printGroups(ctx context.Context, list FailedGroups) {
 		headline := groupblock.WithQueues(g.Headline, g.Queues) // fills in the # of "rejected, from #"
 		title := fingerprint.ShortTitle(headline)
 		o.Printf("")
-		firstLine := fmt.Sprintf("%9s  %s%s", list.CountText(listed), groupBadges(g), title)
+		firstLine := fmt.Sprintf("%9s  %s%s", groupblock.CountText(g.Count, list.IsPartial()), groupBadges(g), title)
 		o.Printf("%s", render.Truncate(render.Printable(firstLine), o.TextWidth()))
 		if codeLocation := fingerprint.Place(g.Headline); codeLocation != "" {
 			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(indent+render.Printable(codeLocation), o.TextWidth())))
@@ -136,7 +137,7 @@ func (o overview) notesText(notes failures.Notes) string {
 
 // printQueues prints the failed messages of each queue. It prints nothing if there is a filter, because these numbers
 // are unfiltered, and would not agree with those of the groups.
-func (o overview) printQueues(list FailedGroups) {
+func (o overview) printQueues(list failed.GroupList) {
 	if o.filter != "" {
 		return
 	}
@@ -151,7 +152,12 @@ func (o overview) printQueues(list FailedGroups) {
 		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", textfmt.Number(b.Waiting)), ageOrDash(o.Session, b.Undated, b.Oldest), b.Place)
 	}
 	more := len(backlogs) - len(t.Rows)
-	held := list.heldByQueue()
+	held := map[string]int64{}
+	for _, g := range list.Held {
+		for queue, n := range g.Queues {
+			held[queue] += n
+		}
+	}
 	for _, queue := range textfmt.LargestFirst(held)[:min(len(held), render.ShortList)] {
 		t.AddRow(queue, fmt.Sprintf("%7s", textfmt.Number(held[queue])), "-", "(held on the broker)")
 	}

@@ -1,6 +1,7 @@
 package searchcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,10 +19,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
-	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -32,8 +34,8 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 	var columnFlags []string
 	cmd := &cobra.Command{
 		Use:     "messages [FILTER]",
-		Short:   "Find messages in the failure store by any id or word",
-		Long:    "Messages lists the stored messages that match, the newest first. A word or an id is also searched\namong held and retrying messages.\n\n" + storesession.FilterHelp,
+		Short:   "Find failed messages by any id or word",
+		Long:    "Messages lists the stored messages that match, the newest first, and then the held ones, which serve\nreads. A word or an id is also searched among retrying messages.\n\n" + storesession.FilterHelp,
 		Example: "  holdfast messages ORD-10023\n  holdfast messages group:5b0c since:2h\n  holdfast messages state:all '\"no funds\"'",
 		RunE: db.RunE(r, func(ctx context.Context, session *storesession.Session, args []string) error {
 			names, err := columns.Parse(columnFlags...)
@@ -60,7 +62,7 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 // searchLine ends a list of messages in --output json. It says how many match, and what the search has covered.
 type searchLine struct {
 	storesession.LineType
-	Matching   failures.Count   `json:"matching"`
+	Matching   failures.Count   `json:"matching"`             // the stored messages
 	Filter     failures.Filter  `json:"filter"`               // selects the same messages later
 	Unread     int64            `json:"unread"`               // new messages that the store has not indexed yet
 	SearchedTo time.Time        `json:"searched_to,omitzero"` // see [failures.Found] for this and the next three
@@ -69,10 +71,15 @@ type searchLine struct {
 	Unchecked  triage.Unchecked `json:"unchecked,omitzero"`
 	Scope      coverage.Scope   `json:"scope"`
 
+	// FailedCount includes the Held ones, and those that were not read.
+	queues.FailedCount
+	Held    int64            `json:"held"`
+	NotRead []failed.NotRead `json:"not_read,omitempty"`
+
 	Returning *returning.Matches `json:"returning,omitempty"` // held and retrying messages, still on the broker
 }
 
-// listMessages prints one page of the stored messages that match, and then says what the search has not covered.
+// listMessages prints one page of the messages that match, and then says what the search has not covered.
 // columnNames are the fields that the user has chosen as columns.
 func listMessages(ctx context.Context, session *storesession.Session, f failures.Filter, page storesession.PageFlags, columnNames ...string) error {
 	if _, err := f.States(); err != nil { // this parses f, so that an error quotes it as it was typed
@@ -80,60 +87,63 @@ func listMessages(ctx context.Context, session *storesession.Session, f failures
 	}
 	// The suggested commands and the next page must select the same messages later, when more have arrived.
 	pinned := f.Pinned(session.Snapshot.At, session.Snapshot.Newest)
-	searchCtx, notChecked := unchecked.Collect(ctx) // the messages that the filter cannot judge
-	progressCtx, clearProgress := session.ShowSearch(searchCtx)
-	found, err := session.Messages.Search(progressCtx, pinned, page.Paging)
+	progressCtx, clearProgress := session.ShowSearch(ctx)
+	list, err := session.Failed().Messages(progressCtx, failed.MessageQuery{Filter: pinned, Paging: page.Paging})
 	clearProgress()
 	if err != nil {
 		return err
 	}
-	total := failures.Count{N: int64(len(found.Items))}
-	if found.Next != 0 || page.From != 0 { // there are other pages
-		if total, err = session.Messages.Count(searchCtx, f); err != nil {
-			return err
-		}
-	}
-	found.Unchecked = triage.Unchecked(notChecked.Count())
-	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
-
-	onBroker := searchHeldAndRetrying(ctx, session, f, page.Paging)
+	found := list.Found
+	onBroker := searchHeldAndRetrying(ctx, session, f, page.Paging, list.Unstored)
 	onBroker.printMatches(session)
+	list.HeldMessages = list.HeldMessages[:min(len(list.HeldMessages), cmp.Or(page.Size, failures.MaxHeldListed))]
 	showStates := f.Has("state") // otherwise only failed messages match
-	if err := listWithColumns(ctx, session, found.Items, showStates, columnNames); err != nil {
+	if err := listWithColumns(ctx, session, &list, showStates, columnNames); err != nil {
 		return err
 	}
 
 	// scope records what the search has read, and what it has missed.
-	scope := coverage.OfStore(&session.Snapshot.Status, session.Snapshot.Whole)
+	scope := list.Scope(coverage.OfStore(&session.Snapshot.Status, session.Snapshot.Whole))
 	scope.AddSearch(&found)
 	scope.AddGap(onBroker.notSearched...)
 	topicNotes := missedTopicNotes(session, f) // Kafka queues that f leaves out, but that may be from its topic
 	scope.AddGap(topicNotes...)
 	session.EmitIfJSON(searchLine{
-		LineType: storesession.LineType{Type: "summary"}, Matching: total, Filter: pinned, Unread: session.Snapshot.Books.Unread,
+		LineType: storesession.LineType{Type: "summary"}, Matching: list.Stored, Filter: pinned, Unread: session.Snapshot.Books.Unread,
 		SearchedTo: found.SearchedTo, LongBodies: found.LongBodies, Unreadable: found.UnreadableBodies, Unchecked: found.Unchecked, Scope: scope,
-		Returning: onBroker.matches,
+		FailedCount: list.All(), Held: list.HeldCount, NotRead: list.NotRead, Returning: onBroker.all,
 	})
 
-	isSurelyZero := total == failures.Count{} // a count can also be a lower bound
-	hasNoMatch := isSurelyZero && found.Next == 0
+	hasNoMatch := list.All().Failed <= 0 && !list.Stored.More && found.Next == 0
 	switch {
 	case session.JSON(): // the summary above says it all
-	case len(found.Items) == 0 && onBroker.hasMatches(): // the only matches are on the broker, and were printed above
+	case hasNoMatch && onBroker.hasMatches(): // the only matches are retrying, and were printed above
 	case hasNoMatch && len(topicNotes) > 0:
 		session.Printf("No message matches under this name, but it may be a part of another queue.")
-		printNotes(session, topicNotes)
 	case hasNoMatch:
 		err = explainEmpty(ctx, session, f, scope)
 	default:
-		suggestAfterList(session, found.Items, total, pinned)
-		printNotes(session, topicNotes)
+		suggestAfterList(session, &list, pinned)
 	}
+	PrintNotes(session, slices.Concat(list.Notes, topicNotes))
 	page.SuggestNextPage(session, found.Next, "messages", pinned, cmdutil.FlagArgs("columns", strings.Join(columnNames, ","))...)
 	onBroker.printGaps(session)
 	reportSearchLimits(session, found)
 	reportJoinedGroups(ctx, session, f)
 	return err
+}
+
+// PrintNotes prints the notes of a [failed.Answer], which say what it has not read.
+func PrintNotes(session *storesession.Session, notes []string) {
+	var once coverage.Scope // it drops repetitions
+	once.AddGap(notes...)
+	for i, note := range once.NotRead {
+		if i == render.ShortList {
+			session.Notef("… and more: holdfast queue has the number for each queue")
+			return
+		}
+		session.Notef("%s", render.Printable(note))
+	}
 }
 
 // reportJoinedGroups says if f names a group that a person has joined to another one. The filter then selects only that
@@ -149,8 +159,10 @@ func reportJoinedGroups(ctx context.Context, session *storesession.Session, f fa
 			continue
 		}
 		whole := f.Without("group").And("group", g.ID)
-		if n, err := session.Messages.Count(ctx, whole); err == nil && n.N > 0 {
-			session.Notef("%s is only a part of group %s, which has %s: %s", id, g.ID, storesession.FormatCount(n, "matching message"), session.Command("messages", whole))
+		if answer, err := session.Failed().Count(ctx, whole); err == nil && answer.All().Failed > 0 {
+			n := answer.All()
+			matching := n.FailedText() + " " + textfmt.Noun(n.Failed, "matching message")
+			session.Notef("%s is only a part of group %s, which has %s: %s", id, g.ID, matching, session.Command("messages", whole))
 		}
 	}
 }
@@ -169,15 +181,26 @@ func reportSearchLimits(session *storesession.Session, found failures.Found) {
 }
 
 // suggestAfterList counts the listed messages, and suggests how to show the first and how to replay all.
-func suggestAfterList(session *storesession.Session, shown []failures.Summary, total failures.Count, pinned failures.Filter) {
-	session.Notef("")
-	session.Notef("%d of %s shown", len(shown), storesession.FormatCount(total, "message"))
-	if len(shown) == 0 {
-		return
+func suggestAfterList(session *storesession.Session, list *failed.MessageList, pinned failures.Filter) {
+	shown := slices.Clone(list.Found.Items)
+	for _, m := range list.HeldMessages {
+		shown = append(shown, m.Summary)
 	}
-	session.Suggest("the first", session.Command(fmt.Sprint("show ", shown[0].Number), ""))
+	session.Notef("")
+	session.Notef("%d of %s shown", len(shown), list.Text())
+	switch {
+	case len(list.Found.Items) > 0:
+		session.Suggest("the first", session.Command(fmt.Sprint("show ", shown[0].Number), ""))
+	case len(shown) > 0:
+		session.Suggest("the first", session.Command("show "+list.HeldMessages[0].Key, ""))
+	}
+	if list.HeldCount > 0 { // a replay takes no held messages if its filter has a bound on numbers
+		pinned = pinned.Without("upto")
+	}
 	// Waiting is the state of a failed message that needs a person. No replay sends a message with secrets.
-	isReplayable := func(m failures.Summary) bool { return m.State == failures.Waiting && !incident.IsSecretTitle(m.Error) }
+	isReplayable := func(m failures.Summary) bool {
+		return m.State == failures.Held || m.State == failures.Waiting && !incident.IsSecretTitle(m.Error)
+	}
 	if slices.ContainsFunc(shown, isReplayable) {
 		hasOtherReason := func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }
 		allAreMalformed := !slices.ContainsFunc(shown, hasOtherReason)
@@ -198,12 +221,12 @@ func explainEmpty(ctx context.Context, session *storesession.Session, f failures
 		session.Printf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
 	}
 	for _, wider := range widerFilters(f) {
-		n, err := session.Messages.Count(ctx, wider.filter)
+		answer, err := session.Failed().With(failed.ReadNever).Count(ctx, wider.filter)
 		if err != nil {
 			return err
 		}
-		if n.N > 0 {
-			session.Printf("%s, it would be %s: %s", wider.how, storesession.FormatCount(n, "message"), session.Command("messages", wider.filter))
+		if answer.All().Failed > 0 {
+			session.Printf("%s, it would be %s: %s", wider.how, answer.Text(), session.Command("messages", wider.filter))
 			break
 		}
 	}

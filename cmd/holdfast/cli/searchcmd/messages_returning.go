@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 )
 
@@ -17,17 +18,18 @@ import (
 // for a later try. Only the first page of a search for particular messages, as by a word or an id, looks for them. For
 // other lists it is zero.
 type brokerMatches struct {
-	matches     *returning.Matches
-	notSearched []string // what the search could not cover, in words
+	all         *returning.Matches
+	matches     *returning.Matches // those that the list of failed messages does not have
+	notSearched []string           // what the search could not cover, in words
 }
 
-func searchHeldAndRetrying(ctx context.Context, session *storesession.Session, f failures.Filter, page failures.Paging) brokerMatches {
+func searchHeldAndRetrying(ctx context.Context, session *storesession.Session, f failures.Filter, page failures.Paging, listed failed.Unstored) brokerMatches {
 	isFirstPage := page.From == 0
 	if !isFirstPage || !returning.Wanted(f) { // Wanted: f asks for particular messages
 		return brokerMatches{}
 	}
 	found := session.SearchReturning(ctx, f)
-	return brokerMatches{matches: found, notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&session.Snapshot.Policy))}
+	return brokerMatches{all: found, matches: found.Beyond(listed.HeldMessages, listed.HeldCount), notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&session.Snapshot.Policy))}
 }
 
 func (b brokerMatches) hasMatches() bool { return b.matches != nil && b.matches.Count > 0 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -30,6 +31,14 @@ func Peek(ctx context.Context, session *storesession.Session, f failures.Filter,
 		session.Hide(&m, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})
 		printPeeked(session, &m, bodyBytes)
 	}
+	unstored, err := session.Failed().Unstored(ctx, f)
+	if err != nil {
+		return err
+	}
+	if unstored.HeldCount > 0 {
+		session.Notef("this leaves out %s", textfmt.Amount(unstored.HeldCount, "held message"))
+	}
+	PrintNotes(session, unstored.Notes)
 	session.Suggest("list all", session.Command("messages", f))
 	return nil
 }

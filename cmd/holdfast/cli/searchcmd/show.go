@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file prints one message of the failure store, for holdfast show. The store gives each message a number, in
+// This file prints one message of the failure store, or a held one, for holdfast show. The store gives each message a number, in
 // addition to the id that it came with.
 
 // ShowFrom shows the message that ref names, among those that the store has taken from failureQueue. If
@@ -35,16 +35,51 @@ func ShowFrom(ctx context.Context, session *storesession.Session, failureQueue *
 // maxBodyShown is how much of a stored body people get without --body.
 const maxBodyShown = 64 << 10
 
-// ShowStored prints the stored message with this number, or only its body.
-func ShowStored(ctx context.Context, session *storesession.Session, number int64, onlyBody bool) error {
+// Show prints the stored message that ref names, or the held one with that key.
+func Show(ctx context.Context, session *storesession.Session, ref string, onlyBody bool) error {
+	number, err := ResolveMessage(ctx, session, ref)
+	if err == nil {
+		return ShowStored(ctx, session, number, onlyBody)
+	}
+	unstored, heldErr := session.Failed().Unstored(ctx, failures.Filter("").And("id", ref))
+	if heldErr != nil || unstored.HeldCount != 1 || len(unstored.HeldMessages) != 1 {
+		PrintNotes(session, unstored.Notes)
+		return err
+	}
+	held := unstored.HeldMessages[0]
+	detail := detailToShow(session, onlyBody)
+	m, err := session.Messages.OpenHeld(ctx, held, detail.Bytes)
+	if err != nil {
+		return err
+	}
+	if err := printMessage(session, m, held.Key, onlyBody); err != nil || onlyBody || session.JSON() {
+		return err
+	}
+	const malformed = false
+	suggestReplay(session, "replay it", failures.HeldFilter(failures.Source{Broker: held.Broker, Queue: held.Queue}, held.Key), malformed)
+	return nil
+}
+
+func detailToShow(session *storesession.Session, onlyBody bool) triage.Detail {
 	detail := triage.Detail{Headers: true, Body: true, Text: true}
 	if !session.JSON() && !onlyBody {
 		detail.Bytes = maxBodyShown
 	}
-	m, err := session.Messages.Open(ctx, number, detail.Bytes)
+	return detail
+}
+
+// ShowStored prints the stored message with this number, or only its body.
+func ShowStored(ctx context.Context, session *storesession.Session, number int64, onlyBody bool) error {
+	m, err := session.Messages.Open(ctx, number, detailToShow(session, onlyBody).Bytes)
 	if err != nil {
 		return err
 	}
+	return printMessage(session, m, fmt.Sprint(number), onlyBody)
+}
+
+// printMessage prints a stored or a held message. ref is its number or its key.
+func printMessage(session *storesession.Session, m storebackend.Message, ref string, onlyBody bool) error {
+	detail := detailToShow(session, onlyBody)
 	defer session.ReportWithheld(&m, onlyBody)
 	switch {
 	case onlyBody && m.Stored == nil:
@@ -66,7 +101,7 @@ func ShowStored(ctx context.Context, session *storesession.Session, number int64
 	out := render.Details{W: session.Stdout}
 	detail.Body = m.Stored != nil // a console may withhold the payload
 	entry.ID = m.ID
-	out.Opening(entry, title, storedStateText(m.Message, entry), detail, session.Now())
+	out.Opening(entry, title, stateText(m.Message, ref, entry), detail, session.Now())
 	printStoreFields(&out, m.Message)
 	out.Failure(entry, session.Now())
 	if m.Stored != nil {
@@ -74,11 +109,11 @@ func ShowStored(ctx context.Context, session *storesession.Session, number int64
 	}
 	session.PrintHistory(m.History)
 	if entry.BodyCut {
-		session.Suggest("whole body", session.Command(fmt.Sprintf("show %d --body", number), ""))
+		session.Suggest("whole body", session.Command("show "+ref+" --body", ""))
 	}
 	switch {
 	case m.State == failures.Waiting && !isSecret: // it has failed, and nobody has dealt with it
-		suggestReplay(session, "replay it", storebackend.NumberFilter(number), entry.Reason == broker.ReasonMalformed)
+		suggestReplay(session, "replay it", storebackend.NumberFilter(m.Number), entry.Reason == broker.ReasonMalformed)
 	case m.State == failures.Discarded:
 		session.Suggest("its discard", session.Command(fmt.Sprint("plan show ", m.Plan), ""))
 	}
@@ -94,10 +129,10 @@ func storedEntry(m *storebackend.Message) triage.Entry {
 	return entry
 }
 
-// storedStateText names a message and its state. The caller appends the attempts and the time of the failure. After a
+// stateText names a message and its state. The caller appends the attempts and the time of the failure. After a
 // state such as "discarded", that would read as the time of the discard, so the text then ends in "it failed".
-func storedStateText(m failures.Message, entry triage.Entry) string {
-	text := fmt.Sprintf("message %d, %s", m.Number, storesession.DisplayName(m.State))
+func stateText(m failures.Message, ref string, entry triage.Entry) string {
+	text := fmt.Sprintf("message %s, %s", ref, storesession.DisplayName(m.State))
 	hasFailureDetails := entry.Attempt > 0 || !entry.FailedAt.IsZero()
 	if m.State != failures.Waiting && hasFailureDetails {
 		return text + "; it failed"
@@ -108,6 +143,10 @@ func storedStateText(m failures.Message, entry triage.Entry) string {
 // printStoreFields writes what only the store knows of a message.
 func printStoreFields(out *render.Details, m failures.Message) {
 	out.Field("reason", m.Reason)
+	if m.State == failures.Held {
+		out.Field("held in", m.Place+" on "+m.Broker)
+		return
+	}
 	out.Field("taken from", fmt.Sprintf("%s on %s, at %s", m.Place, m.Broker, render.Timestamp(m.ArrivedAt)))
 	out.Field("earlier", render.UnlessZero("this is the failed replay of message ", m.Earlier))
 	out.Field("edited", render.UnlessZero("a replay starts from the original, message ", m.Original))

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -29,12 +28,6 @@ func missedTopicNotes(session *storesession.Session, f failures.Filter) (notes [
 		}
 	}
 	return notes
-}
-
-func printNotes(session *storesession.Session, notes []string) {
-	for _, note := range notes {
-		session.Notef("%s", render.Printable(note))
-	}
 }
 
 // withConsumerGroupsOf prepares f for a suggested replay of the group of failures g. It replaces each topic by the

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -22,6 +22,8 @@ type Backend struct {
 	Payloads Payloads
 	Holds    *Holds // for held messages, which are on a broker; nil for a database, which has no connection to one
 	Sources  Sources
+
+	findUnstored failed.Finder // see [Backend.Failed]
 }
 
 // Records has the operations on the store as a whole.
@@ -34,7 +36,7 @@ type Records interface {
 	EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (failures.Erasure, error)
 }
 
-// Messages finds stored messages.
+// Messages finds stored messages. A list or a count for people comes from [Backend.Failed].
 type Messages interface {
 	Search(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error)
 	Count(ctx context.Context, f failures.Filter) (failures.Count, error)
@@ -48,6 +50,9 @@ type Messages interface {
 
 	// Open returns one message. Its Entry has the first bodyBytes of the body, or all of it if bodyBytes is 0.
 	Open(ctx context.Context, number int64, bodyBytes int) (Message, error)
+
+	// OpenHeld is Open for a held message.
+	OpenHeld(ctx context.Context, m failures.HeldMessage, bodyBytes int) (Message, error)
 
 	// Export writes the messages with these numbers as JSON lines, and records that in the audit log. A console selects
 	// them again by f, so they must be the oldest messages that match f. It refuses messages with hidden values,
@@ -68,10 +73,6 @@ type Groups interface {
 	// Split splits a group by the values at one # in its title, and SplitBy by those of a field.
 	Split(ctx context.Context, id string, placeholder int, by failures.Act) error
 	SplitBy(ctx context.Context, id, field string, by failures.Act) error
-
-	// Unstored describes the failed messages that match f but are still on their broker, so that List lacks them. It
-	// may ask holdfast serve to read the hold queues.
-	Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error)
 
 	// Common returns the fields that the failed messages of a group share, or nil if there is nothing to show.
 	Common(ctx context.Context, id string) (*columns.Common, error)
@@ -131,11 +132,12 @@ type Snapshot struct {
 	} `json:"place_details,omitempty"`
 }
 
-// Message is a stored message. Its Stored is nil if the user may not read headers and bodies.
+// Message is a stored or a held message. Its Stored is nil if the user may not read headers and bodies.
 type Message struct {
 	failures.Message
 	Entry  triage.Entry // its description for the output
 	Hidden []string     // the values that the console has masked
+	Page   string       // its path in the console, where those can be revealed
 }
 
 // OpenUnedited opens the message with this number. If that is an edited copy which has failed, it opens the original

@@ -28,6 +28,8 @@ func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
 		Plans:    localPlans{s.Plans, s, hiding},
 		Payloads: localPayloads{s.Messages, hiding},
 		Sources:  localSources{s.SourceQueues(), s},
+
+		findUnstored: findInDatabase(s),
 	}
 }
 
@@ -50,7 +52,19 @@ func (ms localMessages) Open(ctx context.Context, number int64, bodyBytes int) (
 	if err != nil {
 		return Message{}, err
 	}
-	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})}, nil
+	return described(m, bodyBytes), nil
+}
+
+func (ms localMessages) OpenHeld(ctx context.Context, held failures.HeldMessage, bodyBytes int) (Message, error) {
+	m, err := ms.GetHeld(ctx, failures.Source{Broker: held.Broker, Queue: held.Queue}, held.Key)
+	if err != nil {
+		return Message{}, err
+	}
+	return described(m, bodyBytes), nil
+}
+
+func described(m failures.Message, bodyBytes int) Message {
+	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bodyBytes})}
 }
 
 func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, withoutHidden bool, by failures.Act) (done Exported, err error) {

@@ -21,6 +21,8 @@ func Remote(api *consoleapi.Client) Backend {
 		Payloads: remotePayloads{api},
 		Holds:    &Holds{api},
 		Sources:  remoteSources{api},
+
+		findUnstored: findThroughConsole(api),
 	}
 }
 

@@ -39,7 +39,7 @@ func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (
 	seen := map[string]bool{}
 	for from := 0; ; {
 		var page remoteGroupList
-		err := gs.api.Get(ctx, "failures", params("q", f, "from", from, "size", min(limit-from, MaxPageSize)), &page)
+		err := gs.api.Get(ctx, "failures", params("q", f, "from", from, "size", min(limit-from, MaxPageSize), "unstored", "false"), &page)
 		list.Total = max(list.Total, page.Total)
 		list.Messages = page.Messages
 		list.Unchecked = page.Unchecked
@@ -59,7 +59,7 @@ func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (
 
 func (gs remoteGroups) Advice(ctx context.Context, _ *Snapshot, f failures.Filter, id string) (advice.Advice, error) {
 	var page remoteGroupList
-	err := gs.api.Get(ctx, "failures", params("q", f.Without("group").And("group", id), "size", 1), &page)
+	err := gs.api.Get(ctx, "failures", params("q", f.Without("group").And("group", id), "size", 1, "unstored", "false"), &page)
 	if len(page.Failures) == 0 {
 		return advice.Advice{}, err
 	}

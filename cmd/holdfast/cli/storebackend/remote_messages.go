@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -113,6 +114,19 @@ func (ms remoteMessages) Compared(ctx context.Context, f failures.Filter, listed
 }
 
 func (ms remoteMessages) Open(ctx context.Context, number int64, bodyBytes int) (Message, error) {
+	m, err := ms.open(ctx, fmt.Sprint("messages/", number), params("typed", true, "bytes", bodyBytes))
+	m.Page = fmt.Sprint("messages/", number)
+	return m, err
+}
+
+func (ms remoteMessages) OpenHeld(ctx context.Context, held failures.HeldMessage, bodyBytes int) (Message, error) {
+	path := "held/" + url.PathEscape(held.Key)
+	m, err := ms.open(ctx, path, params("broker", held.Broker, "queue", held.Queue, "typed", true, "bytes", bodyBytes))
+	m.Page = path + "?" + params("broker", held.Broker, "queue", held.Queue).Encode()
+	return m, err
+}
+
+func (ms remoteMessages) open(ctx context.Context, path string, query url.Values) (Message, error) {
 	var page struct {
 		failures.Message
 		Record struct {
@@ -125,7 +139,7 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bodyBytes int) 
 		}
 	}
 	// With "typed", the console adds the body and the typed headers to Record.
-	if err := ms.api.Get(ctx, fmt.Sprint("messages/", number), params("typed", true, "bytes", bodyBytes), &page); err != nil {
+	if err := ms.api.Get(ctx, path, query, &page); err != nil {
 		return Message{}, err
 	}
 	m := Message{Message: page.Message, Entry: page.Record.Entry}

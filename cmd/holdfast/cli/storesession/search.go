@@ -61,7 +61,7 @@ func (s *Session) ReportWithheld(m *storebackend.Message, onlyBody bool) {
 		s.Notef("%v", storebackend.ErrPayloadNeedsOperator)
 	}
 	if len(m.Hidden) > 0 {
-		s.Warnf("the console hides %s. To reveal them, open %s/messages/%d", strings.Join(m.Hidden, ", "), s.consoleURL, m.Number)
+		s.Warnf("the console hides %s. To reveal them, open %s/%s", strings.Join(m.Hidden, ", "), s.consoleURL, m.Page)
 	}
 }
 

@@ -130,7 +130,7 @@ type console struct {
 	heldReads   failed.Cache[heldReadKey] // caches the reads of hold queues
 	replayLocks replayLocks               // keep two simultaneous presses of Replay from making two plans
 
-	lastForms sync.Map // the name of the memo of each user's last form, by userKey: see [requestContext.freeEarlierForm]
+	lastForms sync.Map // the name of the memo of each user's last form, by userKey: see [requestContext.runNew]
 
 	suspects sync.Map // caches the checks for a message that blocks a queue: incident.Source to cachedSuspects
 }

@@ -136,11 +136,6 @@ func firstPlanItem(ctx context.Context, store *failures.Store, plan int64) (fail
 	return store.Plans.Items(ctx, plan, onlyWithProblems, failures.Paging{Size: 1})
 }
 
-// OtherPlan describes another open plan, which has taken some of the messages that this one's filter matches.
-func (page planPage) OtherPlan(id int64) advice.OtherPlan {
-	return advice.FindOtherPlan(page.Status, id)
-}
-
 // LeftMalformed counts the messages that the plan leaves out because their consumer could not decode them.
 func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.MalformedRefusal] }
 

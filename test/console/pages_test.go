@@ -161,7 +161,7 @@ func TestTwoPeopleAtOnce(t *testing.T) {
 	anna.open("failures/" + bankGroup)
 	anna.plan("Replay 5…", "fixed")
 	ben.click("Show the preview")
-	ben.awaitText("5 are in plan 1. Cancel that one to free them")
+	ben.awaitText("5 are in plan 1, which is ready to start. Cancel that one to free them")
 	ben.click("plan 1")
 	ben.click("Cancel the plan")
 	anna.awaitText("was cancelled", "replay cancelled by ben")

@@ -106,7 +106,7 @@ func TestPlan_does_not_advise_to_cancel_a_plan_that_the_person_may_not_see(t *te
 	o.runLine("plan new --all --why fixed", cmdutil.ExitOK)
 	o.vars["HOLDFAST_ACTOR"] = "otto"
 	o.wantNone(o.runLine("plan new --all --why fixed", cmdutil.ExitIncomplete, "4 in plan 1; a replay or a discard already has them"), "cancel that one")
-	for person, want := range map[string]string{"otto": "A replay or a discard already has them.", "anna": "Cancel that one to free them."} {
+	for person, want := range map[string]string{"otto": "an operator of all its queues can cancel it to free them.", "anna": "Cancel that one to free them."} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.TrimSuffix(o.console.url, "/")+"/plans/2", nil)
 		o.must(err)
 		request.Header.Set("Authorization", "Bearer "+tokenOf(person))

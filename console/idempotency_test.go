@@ -21,6 +21,7 @@ import (
 var formsThatRunAgain = map[string]string{
 	"messages/{number}/reveal": "it only reads, and each look must be logged",
 	"messages/{number}/edit":   "it only reads, and each look must be logged",
+	"held/{held}/reveal":       "it only reads, and each look must be logged",
 	"export":                   "it only reads, and each download must be logged",
 	"sign-in":                  "the browser keeps one of the sessions",
 	"sign-out":                 "the session is gone either way",

@@ -102,7 +102,7 @@ func messageRoutes() []route {
 		newRoute("POST /messages/{number}/original", Operator, fetchOriginal, "For the command: one whole message; this is logged if it has hidden values", "why").onlyAPI(),
 		newRoute("GET /held/{held}", Reader, showMessage, "One held message, which serve reads from its hold", "broker", "queue", "raw", "typed", "bytes").withPage("message"),
 		newRoute("GET /held/{held}/body", Operator, downloadBody, "Its body as a file, without hidden values", "broker", "queue"),
-		newRoute("POST /held/{held}/reveal", Operator, revealMessage, "One held message with its hidden values; this is logged", "broker", "queue", "why").withPage("message"),
+		newRoute("POST /held/{held}/reveal", Operator, revealMessage, "One held message with its hidden values; this is logged", "broker", "queue", "why").withPage("message").onlyReads(),
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").onlyHTML(),
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").onlyHTML().onlyReads(),
 		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", editParams...),

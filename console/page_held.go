@@ -17,11 +17,6 @@ func heldLink(m failures.HeldMessage, action string) string {
 	return "held/" + url.PathEscape(m.Key) + action + "?" + url.Values{"broker": {m.Broker}, "queue": {m.Queue}}.Encode()
 }
 
-// heldFilter selects that one message for a replay.
-func heldFilter(m failures.HeldMessage) failures.Filter {
-	return failures.HeldFilter(failures.Source{Broker: m.Broker, Queue: m.Queue}, m.Key)
-}
-
 // heldKey returns the key of the held message that the path names. It is empty if the path names a stored message.
 func (rc *requestContext) heldKey() string { return rc.r.PathValue("held") }
 
@@ -62,7 +57,7 @@ func (page messagePage) RawLink() string {
 
 // HeldFilter selects the held message for a replay.
 func (page messagePage) HeldFilter() failures.Filter {
-	return heldFilter(failures.HeldMessage{Summary: page.Summary, Key: page.Key})
+	return failures.HeldFilter(failures.Source{Broker: page.Broker, Queue: page.Queue}, page.Key)
 }
 
 // heldRow is a held message in a list.
@@ -72,6 +67,3 @@ type heldRow struct {
 }
 
 func (r heldRow) Link() string { return heldLink(r.HeldMessage, "") }
-
-// Filter selects the message for a replay.
-func (r heldRow) Filter() failures.Filter { return heldFilter(r.HeldMessage) }

@@ -27,7 +27,7 @@ const (
 	maxOpenedHeld     = 16 << 20 // the body of a message that is opened
 )
 
-// HeldMessage is one line about a held message. It has no Number, and its Place is the hold queue.
+// HeldMessage is one line about a held message. It has no Number and no Reason, and its Place is the hold queue.
 type HeldMessage struct {
 	Summary
 
@@ -125,7 +125,7 @@ func (r *holdRead) addRow(m *parsedMessage, b *namedBin, rules redact.Rules) {
 	shown := masked.Of(rules, m.Stored)
 	visible := m.asShown(shown)
 	row := HeldMessage{Key: heldKey(m), Summary: Summary{
-		ID: sanitize(visible.id(), maxLine), State: Held, Broker: b.broker, Queue: b.queue, Place: r.hold, Group: b.root, Reason: b.reason,
+		ID: sanitize(visible.id(), maxLine), State: Held, Broker: b.broker, Queue: b.queue, Place: r.hold, Group: b.root,
 		Error:       sanitize(shown.Line(m.errorText), maxLine),
 		MessageType: sanitize(visible.messageType(), maxName), Host: sanitize(visible.entry.Host, maxName), Release: sanitize(visible.entry.Release, maxName),
 		Attempts: int64(m.entry.Attempt), Size: len(m.Message.Body), FailedAt: m.failedAt, Undated: m.undated(),

@@ -265,12 +265,16 @@ func (s *site) wantServed() {
 // wantSearched looks for one order that is held or retrying.
 func (s *site) wantSearched() {
 	address := s.serve(fmt.Sprintf("store: {url: 'sqlite:failures.db'}\nbrokers: {default: {queues: [%q]}}\n", s.source))
-	s.eventually("the console finds it", func() bool { return strings.Contains(get(address, "/find?q=ORD-1"), "1 message is held or retrying") })
+	onPage, inOutput := "1 message is held or retrying", "Held or retrying: 1 message"
+	if strings.HasSuffix(s.returning, "hold") { // it has failed, so it is listed, and its page opens
+		onPage, inOutput = "It is held, and will be tried again", "1 of 1 message shown"
+	}
+	s.eventually("the console finds it", func() bool { return strings.Contains(get(address, "/find?q=ORD-1"), onPage) })
 	s.eventually("the command finds it through the console", func() bool {
 		out, _ := s.run("messages", "ORD-1", "--store", "http://"+address)
-		return strings.Contains(out, "Held or retrying: 1 message")
+		return strings.Contains(out, inOutput)
 	})
-	if out, _ := s.run("messages", "ORD-1", "--store", "sqlite:failures.db"); !strings.Contains(out, "Held or retrying: 1") && !strings.Contains(out, "not searched") {
+	if out, _ := s.run("messages", "ORD-1", "--store", "sqlite:failures.db"); !strings.Contains(out, inOutput) && !strings.Contains(out, "not searched") {
 		s.Error("a false all-clear on the database")
 	}
 	s.eventually("they are still there", func() bool {

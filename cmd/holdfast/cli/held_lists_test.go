@@ -34,7 +34,8 @@ func TestLists_have_the_held_messages(t *testing.T) {
 		o.runLine("groups", cmdutil.ExitOK, "Failed: 40 messages in 1 group")
 		o.runLine("groups -o csv", cmdutil.ExitOK, group+",1,", ",39,40\r\n")
 		o.runLine("groups show "+group, cmdutil.ExitOK, "40 failed messages, of which 39 are held")
-		o.runLine("messages", cmdutil.ExitOK, "21 of 40 messages shown")
+		o.runLine("messages", cmdutil.ExitOK, "21 of 40 messages shown", "replay upto:1 --dry-run")
+		o.runLine("replay upto:1 --dry-run", cmdutil.ExitOK, "would replay 40 messages")
 		o.runLine("messages -o json", cmdutil.ExitOK, `"type":"held"`, `"matching":{"n":1}`, `"failed":40`, `"held":39`)
 		if n := strings.Count(o.runLine("messages -o csv", cmdutil.ExitOK).out, ",held,"); n != 39 {
 			t.Errorf("the file has %d held messages", n)

@@ -194,9 +194,6 @@ func suggestAfterList(session *storesession.Session, list *failed.MessageList, p
 	case len(shown) > 0:
 		session.Suggest("the first", session.Command("show "+list.HeldMessages[0].Key, ""))
 	}
-	if list.HeldCount > 0 { // a replay takes no held messages if its filter has a bound on numbers
-		pinned = pinned.Without("upto")
-	}
 	// Waiting is the state of a failed message that needs a person. No replay sends a message with secrets.
 	isReplayable := func(m failures.Summary) bool {
 		return m.State == failures.Held || m.State == failures.Waiting && !incident.IsSecretTitle(m.Error)

@@ -115,10 +115,12 @@ func (w *testEnv) mount(access console.Access) string {
 	if access.OIDC != nil {
 		access.PublicURL = web.URL + prefix
 	}
+	poll := queuewatch.Recorder(w.store, "main", w.broker, queues...)
+	poll(w.Context(), 0) // as serve does at its start
 	h, err := console.Handler(console.Config{
 		Store: w.store, Name: "test", Access: access, Logger: slog.New(slog.NewTextHandler(w.Output(), nil)),
 		Outbox: w.db, Look: w.look, Brokers: []console.Broker{{Name: "main", Driver: w.broker, Queues: queues}},
-		PollQueues: queuewatch.Recorder(w.store, "main", w.broker, queues...),
+		PollQueues: poll,
 	})
 	must(w, err)
 	mux.Handle(prefix+"/", http.StripPrefix(prefix, h))

@@ -20,10 +20,10 @@ func Recorder(store *failures.Store, brokerName string, driver queues.Driver, na
 	var mu sync.Mutex
 	var last incident.Survey
 	var lastAt time.Time
-	return func(ctx context.Context, maxAge time.Duration) {
+	return func(_ context.Context, maxAge time.Duration) {
 		mu.Lock()
 		defer mu.Unlock()
-		ctx = context.WithoutCancel(ctx)
+		ctx := context.Background() // the request's may carry a snapshot of the database
 		survey := incident.Survey{Listings: []incident.Listing{{Broker: brokerName, Complete: true}}}
 		for _, name := range names {
 			source := incident.Source{Broker: brokerName, Queue: name}

@@ -105,6 +105,7 @@ func (s *snapshot) recount(answer failed.Answer) {
 		if q := &s.queues[i]; q.Status != nil && answer.Recount(q.Status) {
 			s.storedFailures.Count(q.Status)
 			q.FailedCount = q.Status.FailedCount
+			q.Hold.Held = q.Status.HeldAfterLastAttempt() + q.Status.Postponed
 		}
 	}
 }

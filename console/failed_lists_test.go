@@ -115,6 +115,16 @@ func TestEachListHasTheHeldMessages(t *testing.T) {
 	}
 }
 
+// While failures arrive, serve's count of a hold is older than the page's read of it.
+func TestTheOverviewHasOneNumberForAQueue(t *testing.T) {
+	s := newHeldSite(t, 65, "", noTaxRate)
+	s.failMore(66, 7, "", noTaxRate)
+	page := markup.ReplaceAllString(s.want("reader", "", "73 failed", "72 held"), " ")
+	if older := regexp.MustCompile(` 6[56] `).FindString(page); older != "" {
+		t.Errorf("it also says%s: %s", older, page)
+	}
+}
+
 func TestEachListNamesTheHeldMessagesThatItHasNotRead(t *testing.T) {
 	s := newHeldSite(t, 39, "Amazon SQS", noTaxRate)
 	const gap = "39 held messages of orders were not read: this broker bills each read"

@@ -115,12 +115,10 @@ func (page overviewPage) QueuesLead() bool {
 }
 
 // DueOutages returns the outages that need a person. A young outage may only be a restart, so it counts once one of its
-// queues has an incident. If no server measures a queue's wait, that incident would never come, so the outage counts at
-// once.
+// queues has an incident.
 func (page overviewPage) DueOutages() []outage {
-	isUnmeasured := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && hasUnmeasuredWait(q.Status) }
 	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool {
-		return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 && !slices.ContainsFunc(o.Queues, isUnmeasured)
+		return countRanked(o.Queues, rankDue, rankOtherIncident) == 0
 	})
 }
 

@@ -65,7 +65,7 @@ func (page queuePage) LeadsWithFailures() bool {
 	if page.AllFailed <= 0 {
 		return false
 	}
-	hasUrgentState := needsPerson(&page.Status) || page.State == queuestate.Paused
+	hasUrgentState := page.Due || page.State == queuestate.Paused
 	return page.State == queuestate.Failing || !hasUrgentState
 }
 
@@ -100,9 +100,6 @@ func (page queuePage) HasUrgentError() bool {
 func (page queuePage) WaitIsProblem() bool {
 	return looksUnwell(&page.Status) && page.State != queuestate.Failing
 }
-
-// NeedsPerson reports whether somebody should act on its state now.
-func (page queuePage) NeedsPerson() bool { return needsPerson(&page.Status) }
 
 // LooksUnwell reports whether its state is an incident, or may become one.
 func (page queuePage) LooksUnwell() bool { return looksUnwell(&page.Status) }

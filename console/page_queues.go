@@ -202,10 +202,6 @@ func countRanked(queues []queueStatus, ranks ...int) (n int) {
 // A bad state, such as "stuck", may be normal for a while. A server (holdfast serve) measures how long the messages
 // wait. Once that is too long, the state is due: it is an incident, and needs a person.
 
-// hasUnmeasuredWait is true if the broker gives a backlog, but no server measures the wait. The state of such a queue
-// would never become due.
-func hasUnmeasuredWait(s *queuestate.Status) bool { return s.WaitSeconds < 0 && s.Backlog >= 0 }
-
 // looksUnwell reports whether the state is an incident, or may become one.
 func looksUnwell(s *queuestate.Status) bool {
 	return !s.Muted && !s.State.Well() && s.State != queuestate.Unknown
@@ -219,9 +215,6 @@ func countsFailedMessages(s *queuestate.Status) bool {
 	return s.Holding && s.HeldAfterLastAttempt() > 0
 }
 
-// needsPerson reports whether the state is due, or looks bad and has no server that could make it due.
-func needsPerson(s *queuestate.Status) bool { return s.Due || (looksUnwell(s) && hasUnmeasuredWait(s)) }
-
 // hasUnknownState is true for a watched queue of which neither the state nor the wait is known.
 func hasUnknownState(s *queuestate.Status) bool {
 	return s.State == queuestate.Unknown && s.Watched && s.WaitSeconds < 0
@@ -232,7 +225,7 @@ func stateTone(s queuestate.Status) string {
 	switch {
 	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind:
 		return "bad"
-	case needsPerson(&s), hasUnknownState(&s), s.State == queuestate.Paused:
+	case s.Due, hasUnknownState(&s), s.State == queuestate.Paused:
 		return "warn"
 	case s.State == queuestate.Flowing && s.Watched:
 		return "good"
@@ -257,7 +250,7 @@ func (q queueStatus) rank() int {
 		return rankWell
 	case !s.Watched:
 		return rankUnwatched
-	case needsPerson(s):
+	case s.Due:
 		return rankDue
 	case len(q.incidents) > 0:
 		return rankOtherIncident
@@ -300,7 +293,7 @@ func (q queueStatus) RowSummary() rowSummary {
 		return rowSummary{Text: truncate(200, q.Trouble)}
 	case !s.Watched:
 		return rowSummary{Label: "not watched", Tone: "dim"}
-	case needsPerson(s):
+	case s.Due:
 		return q.summaryOfState()
 	case q.Hold.Held > 0 && s.State != queuestate.Paused:
 		return q.summaryOfHold()
@@ -313,7 +306,7 @@ func (q queueStatus) RowSummary() rowSummary {
 
 func (q queueStatus) summaryOfState() rowSummary {
 	s := q.Status
-	c := rowSummary{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Remark, Error: cmp.Or(q.newGroupTitle, q.Hold.Error), Due: needsPerson(s)}
+	c := rowSummary{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Remark, Error: cmp.Or(q.newGroupTitle, q.Hold.Error), Due: s.Due}
 	if s.BrakedBy != "" {
 		c.Label = incident.Label(incident.Braked) // its consumer has paused itself, because most messages fail
 	}

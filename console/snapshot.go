@@ -171,7 +171,7 @@ func (s *snapshot) assignIncidents(all []incident.Incident, position map[inciden
 			shown.inRow = true
 			isCurrentState := inc.OfConsumer() && !inc.Unchecked // an Unchecked one is only the last known state
 			if isCurrentState {
-				shown.Due = needsPerson(q.Status)
+				shown.Due = q.Status.Due
 			} else if shown.Due {
 				q.incidents = append(q.incidents, inc)
 			}

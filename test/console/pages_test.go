@@ -299,10 +299,12 @@ func TestResumeAHold(t *testing.T) {
 	}
 	testenv.Eventually(t, patience, "all are held", func() bool { return len(w.broker.Messages(w.broker.HoldPlace("payroll"))) == 3 })
 	b := w.signIn("anna")
-	b.awaitText("3 messages are held in an outage", "Fix the cause: they return by themselves", "payments refuses connections")
+	b.awaitText("3 held messages", "payments refuses connections") // so young an outage may only be a restart
+	w.as("rita").want(http.StatusOK, "GET api/v1/outages", "Fix the cause: they return by themselves")
 	w.as("otto").want(http.StatusNotFound, `POST api/v1/outages/resume {"broker":"main","queue":"payroll"}`)
 	w.down.Store(false)
-	b.click("See the queues")
+	b.click("Held messages")
+	b.awaitText("3 messages are held")
 	b.click("payroll")
 	b.click("Settings")
 	b.click("Resume 3 held")

@@ -195,7 +195,8 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 	case errors.Is(err, broker.ErrUnsupported):
 		r.answer.LeftOut = append(r.answer.LeftOut, HeldLeftOut{Broker: in.Broker, Queue: in.Queue, Why: "this broker does not show them"})
 	case err != nil:
-		r.answer.leaveOutAsMissed(0, "the hold could not be read: "+err.Error())
+		depth, _ := driver.Depth(ctx, r.hold) // a user who may not read a queue may often count it
+		r.answer.leaveOutAsMissed(max(int64(depth.Messages-found.Unread), 0), "the hold could not be read: "+err.Error())
 	case found.Unsure:
 		r.answer.leaveOutAsMissed(0, moves.HoldWasChanging)
 	}

@@ -28,7 +28,11 @@ func readHold(ctx context.Context, session *queuesession.Session, q queues.Failu
 	query.Select.LeftOut = nil
 	hold, err := session.Holds.Read(ctx, q, query)
 	if err != nil && !errors.Is(err, broker.ErrMissing) {
-		warnings.Warnf("the held messages in %s could not be read: %s", q.Name, render.FirstLine(err.Error()))
+		what := "the held messages"
+		if depth, _ := session.Driver.Depth(ctx, q.Name); depth.Messages > 0 { // a user who may not read a queue may often count it
+			what = textfmt.Amount(int64(depth.Messages), "held message")
+		}
+		warnings.Warnf("%s in %s could not be read: %s", what, q.Name, render.FirstLine(err.Error()))
 		return hold, false, warnings
 	}
 	return hold, true, nil

@@ -64,7 +64,7 @@ func (s *server) checkHeldInPlace(want number, explanation string) {
 	s.awaitText(s.queuePage(), regexp.MustCompile(explanation))
 	s.awaitNumber("overview", want, numberOfOverview)
 	s.awaitNumber("queues", want, s.numberInList)
-	for _, path := range []string{"", "queues", s.queuePage(), "outages"} {
+	for _, path := range []string{"", "queues", s.queuePage(), "outages", "failures", "messages"} {
 		text := s.get(path).text()
 		s.Logf("/%s: %s", path, text)
 		s.checkNoFalseAllClear("/"+path, text, want)

@@ -8,6 +8,7 @@ type visit struct {
 	hasAllQueues bool   // its number includes the held messages of the second queue
 	needsStore   bool   // without one, it is refused or asks a running console
 	rows         string // it has no total, but this text once for each held message that it can read
+	ifUnreadable string // it ends with this error if it cannot read a hold
 }
 
 var visits = []visit{
@@ -27,21 +28,20 @@ var visits = []visit{
 	{name: "GET /plans/new", args: "kind=replay&q=queue:QUEUE"},
 	{name: "GET /plans/new", args: "kind=discard&q=queue:QUEUE"},
 	{name: "POST /plans/dry-run", args: "kind=replay&q=queue:QUEUE&include_held=true"},
-	{name: "POST /erase", args: "value=held&why=walk", hasAllQueues: true, needsStore: true},
+	{name: "POST /erase", args: "value=held&why=walk", needsStore: true},
 
 	{name: "holdfast parked", args: "QUEUE"},
-	{name: "holdfast parked"},
+	{name: "holdfast parked", hasAllQueues: true},
 	{name: "holdfast queue"},
 	{name: "holdfast queue show", args: "QUEUE"},
-	{name: "holdfast peek", args: "QUEUE"},
+	{name: "holdfast peek", args: "QUEUE", ifUnreadable: `needs read on queue "orders.hold"`},
 	{name: "holdfast replay", args: "QUEUE --dry-run"},
-	{name: "holdfast resume", args: "QUEUE --dry-run"},
 	{name: "holdfast discard", args: "QUEUE --dry-run"},
 	{name: "holdfast export", args: "QUEUE"},
 	{name: "holdfast groups", hasAllQueues: true, needsStore: true},
 	{name: "holdfast groups show", args: "GROUP", hasAllQueues: true, needsStore: true},
 	{name: "holdfast messages", args: "queue:QUEUE", needsStore: true},
-	{name: "holdfast plan new", args: "queue:QUEUE --dry-run --why=walk", needsStore: true},
+	{name: "holdfast plan new", args: "queue:QUEUE --why=walk", needsStore: true},
 }
 
 // exempt has the other routes and commands, by the reason.
@@ -49,7 +49,7 @@ var exempt = map[string][]string{
 	"it is about one message": {
 		"GET /messages/{number}", "GET /messages/{number}/body", "POST /messages/{number}/reveal", "POST /messages/{number}/original",
 		"GET /messages/{number}/edit", "POST /messages/{number}/edit", "POST /messages/{number}/plan", "POST /messages/{number}/dry-run",
-		"GET /held", "GET /held/body", "POST /held/reveal", "holdfast show", "holdfast edit", "holdfast answer",
+		"GET /held/{held}", "GET /held/{held}/body", "POST /held/{held}/reveal", "holdfast show", "holdfast edit", "holdfast answer",
 	},
 	"it has a plan's own messages, which its question has counted": {
 		"POST /plans", "GET /plans", "GET /plans.csv", "GET /plans/{plan}", "GET /plans/{plan}/messages.csv", "GET /plans/{plan}/body",
@@ -66,7 +66,7 @@ var exempt = map[string][]string{
 	"it steers a queue, or takes messages that have not failed": {
 		"POST /queue/pause", "POST /queue/resume", "POST /queue/limit", "POST /queue/pass-brake", "POST /queue/mute", "POST /queue/accept",
 		"POST /queue/max-wait", "POST /queue/unwatch", "POST /queue/watch", "POST /queue/take", "POST /queue/snooze",
-		"POST /queue/suspects", "POST /queue/park", "POST /consumers", "POST /outages/resume",
+		"POST /queue/suspects", "POST /queue/park", "POST /consumers",
 		"holdfast queue pause", "holdfast queue resume", "holdfast queue limit", "holdfast queue pass-brake", "holdfast queue mute",
 		"holdfast queue accept", "holdfast park", "holdfast takeover", "holdfast publish", "holdfast import",
 	},
@@ -75,6 +75,8 @@ var exempt = map[string][]string{
 		"holdfast store give-back", "holdfast store rescue", "holdfast store migrate", "holdfast store declare-restore", "holdfast store dismiss-restore",
 	},
 	"it returns a file of whole messages, and the page or command that asks for it has the count": {"POST /export"},
+	"it returns held messages, and no others":                                                     {"POST /outages/resume", "holdfast resume"},
+	"it streams stored messages to a command, which adds the held ones":                           {"GET /drained"},
 	"it prints the answer of POST /erase":                                                         {"holdfast erase"},
 	"it tries a handler on a sample":                                                              {"holdfast try"},
 	"it is about the outbox or the inbox": {

@@ -45,7 +45,9 @@ func TestWalkOnJetStream(t *testing.T) {
 func TestWalkOnRabbitMQ(t *testing.T) {
 	t.Parallel()
 	node := testenv.Need(t, "rabbitmq4")
-	denyHolds := func(t *testing.T, url string) string { return node.User(t, url, "oncall", ".*", ".*", `^(?!.*\.hold$)`) }
+	denyHolds := func(t *testing.T, url string) string {
+		return node.User(t, url, "oncall", ".*", ".*", `^(?!.*\.hold$)`)
+	}
 	for name, s := range map[string]setting{
 		"store,neighbour":  {store: newPostgresStore, neighbour: "mail"},
 		"copy":             {},
@@ -100,7 +102,11 @@ func runWalk(c *cell, s setting) {
 	w := &walk{setting: s}
 	if s.store != nil {
 		c.Env = append(c.Env, "HOLDFAST_STORE="+s.store(c.T))
-		w.server = c.startServer("serve", "--ingest="+strings.Join(queues, ","))
+		args := []string{"serve"}
+		for _, queue := range queues {
+			args = append(args, "--ingest="+queue)
+		}
+		w.server = c.startServer(args...)
 	} else {
 		w.server = c.startServer(append([]string{"console"}, queues...)...)
 	}
@@ -139,8 +145,11 @@ func (w *walk) visit(v visit) {
 	for name, look := range w.waysTo(v) {
 		text := w.poll(name+" shows all, or names the held ones", func() (string, bool) {
 			text := look()
-			if v.rows != "" && w.denyHolds == nil {
+			switch {
+			case v.rows != "" && w.denyHolds == nil:
 				return text, strings.Count(text, v.rows) == heldMessages
+			case v.ifUnreadable != "" && w.denyHolds != nil:
+				return text, strings.Contains(text, v.ifUnreadable)
 			}
 			return text, number.MatchString(notCounts.ReplaceAllString(text, ""))
 		})

@@ -262,7 +262,7 @@ var parts = []part{
 		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
 		{packages: "./test/onebug", run: "^TestJetStream$", skip: "^TestJetStream$/^broker$/^serve$"}, // that alarm waits for a minute
 		{packages: "./test/layouts", run: "^TestJetStream$" + consoleOfHeld},
-		{packages: "./test/onebug", run: "^TestEraseOnJetStream|^TestTopicOnJetStream$|^TestHeldInPlaceOnJetStream$|^TestSpellingsOnTheEmbeddedBroker$"},
+		{packages: "./test/onebug", run: "^TestEraseOnJetStream|^TestTopicOnJetStream$|^TestHeldInPlaceOnJetStream$|^TestWalkClassifies|^TestSpellingsOnTheEmbeddedBroker$"},
 		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
 	}},
 	{name: "failures-sqlite", in: makeTest, cores: 0.5, steps: []step{

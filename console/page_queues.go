@@ -334,7 +334,11 @@ func (q queueStatus) summaryOfHold() rowSummary {
 	c := rowSummary{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
 	if s := q.Status; looksUnwell(s) {
 		c.Label = s.State.Label()
-		c.Text = joinSentences(s.Remark, "It has "+c.Text)
+		remark := s.Remark
+		if s.Holding && countsFailedMessages(s) { // it has serve's count of the hold, which may be older than the page's
+			remark = ""
+		}
+		c.Text = joinSentences(remark, "It has "+c.Text)
 	}
 	if c.Due {
 		c.Tone = "warn"

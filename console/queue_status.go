@@ -103,7 +103,7 @@ type queueStatus struct {
 	Oldest  time.Time `json:"oldest,omitzero"`
 	Undated bool      `json:"undated,omitempty"`
 
-	// Consumers and Ready, the backlog, are -1 if they are not known. Releases are the versions that the consumers run,
+	// Consumers and Ready, the messages that no consumer has yet, are -1 if they are not known. Releases are the versions that the consumers run,
 	// if all of them name one. Trouble is the broker's error when it was asked.
 	Consumers int64    `json:"consumers"`
 	Ready     int64    `json:"ready"`
@@ -162,7 +162,7 @@ func (q *queueStatus) takeState(state *queuestate.Status) {
 	q.Status = state
 	q.FailedCount = state.FailedCount
 	q.Consumers = state.Consumers
-	q.Ready = state.Backlog
+	q.Ready = state.Ready
 	q.Trouble = state.Trouble
 	q.AnsweredAt = state.AnsweredAt
 	q.BrakedBy = state.BrakedBy

@@ -11,6 +11,7 @@ import (
 
 // rowsOfReaders names the rows that run each file which reads a queue.
 var rowsOfReaders = map[string]string{
+	"failures/erase_broker.go":                    "serve-erase",
 	"failures/inbox_retention.go":                 "oldest-parked",
 	"failures/mirror_read.go":                     "console",
 	"failures/notification_text.go":               "serve",
@@ -46,6 +47,7 @@ var readersWithoutRow = map[string]string{
 	"failures/mirror_plan.go":                        "a plan moves messages",
 	"cmd/holdfast/cli/queuesession/broker.go":        "it passes on the scans of others",
 	"cmd/holdfast/cli/movecmd/plan_search.go":        "it reads a failure store",
+	"cmd/holdfast/cli/movecmd/plan_scan.go":          "it reads a failure store",
 	"cmd/holdfast/cli/movecmd/origins.go":            "it reads only a queue without a Charge",
 	"cmd/holdfast/cli/queuesession/reader.go":        "it reads only before a removal",
 	"internal/operations/moves/duplicates.go":        "it reads only for a replay, and only queues without a Charge",

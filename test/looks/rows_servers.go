@@ -86,6 +86,17 @@ func searchInServe(c *cell) outcome {
 	return o
 }
 
+// previewErasure looks for a value in the failed messages that are still on the broker.
+func previewErasure(c *cell) outcome {
+	if c.server == nil {
+		c.server = c.startServe()
+		c.server.await("/api/v1/queues", fmt.Sprintf("%q", c.Source))
+	}
+	o := c.server.request("POST", "/api/v1/erase", fmt.Sprintf(`{"value": %q}`, lastID))
+	o.failed = !strings.Contains(o.text, `"complete"`)
+	return o
+}
+
 // askBeforeReplay opens the question, which reads what serve has left unread, but never asks for a consent.
 func askBeforeReplay(c *cell) outcome {
 	s := c.startServe()

@@ -44,7 +44,7 @@ func TestSampleCells(t *testing.T) {
 		{rabbitMQ43, "quorum", Parked, "service-pruning"},
 		{rabbitMQ43, "limit", Held, "serve-killed discard-beside-held"},
 		{rabbitMQ42, "limit", Parked, "parked parked-by-name console oldest-parked service-pruning"},
-		{rabbitMQ42, "limit", Held, "resume-declined serve-search replay-held-dry-run queue"},
+		{rabbitMQ42, "limit", Held, "resume-declined serve-search serve-erase replay-held-dry-run queue"},
 		{rabbitMQ42, "quorum", DeadLetters, "export replay-dry-run"},
 		{rabbitMQ42, "limit,read-only", DeadLetters, "parked-from"},
 		{rabbitMQ42, "unlimited", DeadLetters, "parked-from"},

@@ -112,6 +112,7 @@ type Status struct {
 	ArrivedPerMinute int64 `json:"arrived_per_minute"`
 
 	Backlog         int64     `json:"backlog"`
+	Ready           int64     `json:"-"`                    // the part of Backlog that no consumer has
 	BehindKey       int64     `json:"behind_key,omitempty"` // wait for a failed message of their key, and are not in Backlog
 	Retrying        int64     `json:"retrying"`
 	Held            int64     `json:"held"` // still retried after their last attempt, or postponed by a handler

@@ -31,8 +31,8 @@ type statusBuilder struct {
 func (b *statusBuilder) describe(brakes incident.Brakes) {
 	const unknown = incident.Unknown
 	b.status = Status{
-		Source: b.Source, Backlog: unknown, Retrying: unknown, Held: unknown, Consumers: unknown, DonePerMinute: unknown, FailedPerMinute: unknown,
-		ArrivedPerMinute: unknown, WaitSeconds: unknown, LastSuccess: b.Track.Progress.LastSuccess, Control: b.Control,
+		Source: b.Source, Backlog: unknown, Ready: unknown, Retrying: unknown, Held: unknown, Consumers: unknown, DonePerMinute: unknown,
+		FailedPerMinute: unknown, ArrivedPerMinute: unknown, WaitSeconds: unknown, LastSuccess: b.Track.Progress.LastSuccess, Control: b.Control,
 		Watched: !b.Control.Unwatched && !b.Track.Ignored, Acknowledged: !b.reportsAreBetterCount(),
 	}
 	b.limit, b.status.MaxWaitOrigin = b.Queue.limit()
@@ -61,6 +61,7 @@ func (b *statusBuilder) describe(brakes incident.Brakes) {
 func (b *statusBuilder) describeCounters(brakes incident.Brakes) {
 	s, t := &b.status, &b.Track
 	s.Backlog = t.backlog()
+	s.Ready = max(t.Ready-t.Passed, 0)
 	s.Consumers = t.Consumers
 	s.Held = t.Held
 	if s.Backlog > 0 {

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/connection/awsclient"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 )
 
 // client wraps the SDK's client. It gives each call a timeout, and each error a class, such as [broker.ErrMissing].
@@ -35,8 +36,10 @@ type client struct {
 	callTimeout time.Duration
 	clock       serverClock // the estimated time at SQS
 
-	routedMu sync.Mutex
-	routed   sift.TargetCache[bool] // caches whether an SNS topic has a subscription, or an event bus a rule
+	// These cache that an SNS topic has a subscription, or an event bus a rule: for new messages, and for copies.
+	topicCheck subscribers.Cache
+	routedMu   sync.Mutex
+	routed     sift.TargetCache[struct{}]
 }
 
 // idleConnections is how many idle HTTP connections are kept. With the SDK's default of ten, many of the parallel calls

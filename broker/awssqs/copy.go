@@ -44,6 +44,7 @@ type outgoing struct {
 	group      string // the message group; empty for none
 	dedup      string // the deduplication id, for a FIFO queue
 	trace      string // the X-Ray header
+	isNew      bool   // it is a producer's message or an outbox row, and no copy
 }
 
 func (o *outgoing) size() int { return len(o.body) + attributesSize(o.attributes) }

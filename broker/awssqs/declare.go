@@ -83,7 +83,7 @@ func (b *Broker) checkTopicExists(ctx context.Context, target string) error {
 	switch {
 	case serviceOf(target) != serviceSNS, errors.Is(err, broker.ErrUnrouted):
 		return refuseDeclaration("declare creates only queues, not %.300q: create it with AWS's tools, and leave out declare", target)
-	case errors.Is(err, broker.ErrPermission): // a publisher need not be allowed to read them
+	case errors.Is(err, broker.ErrPermission), errors.Is(err, broker.ErrRefused): // a publisher may be denied them, or throttled
 		// Its first message will show if the topic is missing.
 		return nil
 	}

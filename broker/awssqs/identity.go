@@ -78,7 +78,7 @@ func (b *Broker) identify(ctx context.Context, queue string) identity {
 //	sqs-fips.us-east-1.amazonaws.com
 //	sqs.us-east-1.api.aws
 //	vpce-ID.sqs.us-east-1.vpce.amazonaws.com
-var regionInURL = regexp.MustCompile(`[/.]sqs(?:-fips)?\.([a-z0-9-]+)\.(?:vpce\.)?(?:amazonaws\.com|api\.aws)`)
+var regionInURL = regexp.MustCompile(`[/.]sqs(?:-fips)?\.([a-z0-9-]+)\.(?:vpce\.)?(?:amazonaws\.(?:com|eu)|api\.aws)`)
 
 // lookUpIdentity asks SQS which queue is meant. It returns a usable name even with an error.
 func (b *Broker) lookUpIdentity(ctx context.Context, queue string) (identity, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -81,7 +82,7 @@ func (b *Broker) encodePublished(url, key string, m *broker.Message) (*outgoing,
 	// m has not been given an ordering key explicitly, and is no outbox row, a key takes its place as keys.Native.
 	m, keys := orderingkey.Split(m, key)
 	attrs, fields := encodeAttributes(m)
-	o := &outgoing{body: encodeBody(m.Body, attrs), attributes: attrs}
+	o := &outgoing{body: encodeBody(m.Body, attrs), attributes: attrs, isNew: !subscribers.IsOperatorCopy(m)}
 	packed := &packedAttribute{Fields: fields}
 	if fields[broker.HeaderReplayID] != nil || fields[broker.HeaderImported] != nil {
 		// An operator's copy is not a new message, so it keeps the id and the trace of its original.
@@ -106,6 +107,7 @@ func (b *Broker) encodePublished(url, key string, m *broker.Message) (*outgoing,
 	} else {
 		b.setKey(o, packed, url, key)
 	}
+	o.setFairGroup(url, keys.Native, key)
 	if isFIFO(url) && b.names.isCompanion(url, b.names.parked) {
 		// SQS shows an operator only ten messages of a group, so each message in a parked queue (where failed messages
 		// wait for a person) gets a group of its own.
@@ -113,6 +115,14 @@ func (b *Broker) encodePublished(url, key string, m *broker.Message) (*outgoing,
 		o.group = o.dedup
 	}
 	return o, o.finish(url, m, packed)
+}
+
+// setFairGroup makes the target's key the message group for a standard SNS topic, whose fair queues share their
+// consumers among the groups. It does not if the message has an ordering key (native) that differs.
+func (o *outgoing) setFairGroup(url, native, key string) {
+	if serviceOf(url) == serviceSNS && !isFIFO(url) && native == key && validGroup(key) {
+		o.group = key
+	}
 }
 
 // finish adds packed to o. If m.Wire records the form of the original, such as an SNS envelope, it restores that first.

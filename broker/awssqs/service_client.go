@@ -40,7 +40,7 @@ var (
 		serviceEvents: "AWS_ENDPOINT_URL_EVENTBRIDGE", serviceScheduler: "AWS_ENDPOINT_URL_SCHEDULER",
 	}
 	// awsEndpoint matches an address of AWS itself, such as https://sqs.eu-west-1.amazonaws.com, and no emulator's.
-	awsEndpoint = regexp.MustCompile(`^https://[^/]+\.(amazonaws\.com(\.cn)?|api\.aws)(:443)?(/|$)`)
+	awsEndpoint = regexp.MustCompile(`^https://[^/]+\.(amazonaws\.(com(\.cn)?|eu)|api\.aws|api\.amazonwebservices\.(com\.cn|eu))(:443)?(/|$)`)
 )
 
 // quotaPeriod is the time for which these services count calls.

@@ -22,6 +22,7 @@ func TestOtherServicesFollowTheEndpointOnlyToAnEmulator(t *testing.T) {
 		{"eu-west-1", "", "https://lambda.eu-west-1.amazonaws.com"},
 		{"cn-north-1", "", "https://lambda.cn-north-1.amazonaws.com.cn"},
 		{"eu-west-1", "https://vpce-1.sqs.eu-west-1.vpce.amazonaws.com", "https://lambda.eu-west-1.amazonaws.com"},
+		{"eusc-de-east-1", "https://sqs.eusc-de-east-1.amazonaws.eu", "https://lambda.eusc-de-east-1.amazonaws.eu"},
 		{"eu-west-1", "http://127.0.0.1:1", "http://127.0.0.1:1"},
 	} {
 		b, err := Open(t.Context(), Config{AWS: &aws.Config{}, Region: c.region, Endpoint: c.endpoint})

@@ -63,7 +63,7 @@ func errOtherRegion(target string) error {
 // errors in the order of list.
 func (c *client) sendToService(ctx context.Context, target string, list []*outgoing) []error {
 	errs := newBatchResults(len(list))
-	if err := c.checkRouted(ctx, target); err != nil {
+	if err := c.checkRouted(ctx, target, list); err != nil {
 		return errs.all(err)
 	}
 	senders := map[string]func(context.Context, string, *outgoing) error{
@@ -81,31 +81,44 @@ func (c *client) sendToService(ctx context.Context, target string, list []*outgo
 	return errs
 }
 
-// checkRouted refuses a topic without subscriptions and a bus without rules, which confirm a message and drop it.
-func (c *client) checkRouted(ctx context.Context, target string) error {
+// checkRouted refuses a topic without subscriptions and a bus without rules, which confirm a message and drop it. Only
+// new messages may go if that cannot be looked up.
+func (c *client) checkRouted(ctx context.Context, target string, list []*outgoing) error {
 	if serviceOf(target) == serviceLambda {
 		return nil
 	}
+	if hasCopy := slices.ContainsFunc(list, func(o *outgoing) bool { return !o.isNew }); !hasCopy {
+		const attempts = 1 // the messages would wait for each retry
+		return c.topicCheck.Check(ctx, target, func(ctx context.Context) error { return c.lookUpSubscriber(ctx, target, attempts) })
+	}
 	c.routedMu.Lock()
 	defer c.routedMu.Unlock()
-	routed, err := c.routed.Get(broker.Target{Queue: target}, func() (bool, error) {
-		if serviceOf(target) == serviceEvents {
-			in := &eventbridge.ListRulesInput{EventBusName: &target, Limit: new(int32(1))}
-			out, err := callService(ctx, c, serviceEvents, "ListRules", c.events(c.attempts).ListRules, in)
-			return len(out.Rules) > 0, err
-		}
-		in := &sns.ListSubscriptionsByTopicInput{TopicArn: &target}
-		out, err := callService(ctx, c, serviceSNS, "ListSubscriptionsByTopic", c.sns(c.attempts).ListSubscriptionsByTopic, in)
-		confirmed := func(s snstypes.Subscription) bool { return arn.IsARN(aws.ToString(s.SubscriptionArn)) } // an unconfirmed one has no ARN yet
-		return slices.ContainsFunc(out.Subscriptions, confirmed), err
+	_, err := c.routed.Get(broker.Target{Queue: target}, func() (struct{}, error) {
+		return struct{}{}, c.lookUpSubscriber(ctx, target, c.attempts)
 	})
-	switch {
-	case errors.Is(err, broker.ErrUnknown): // only the lookup's outcome is unknown: no message was sent
+	if errors.Is(err, broker.ErrUnknown) { // only the lookup's outcome is unknown: no message was sent
 		return fmt.Errorf("%w: %s", broker.ErrUnreachable, err.Error())
-	case err == nil && !routed:
-		return fmt.Errorf("awssqs: %s has no subscription or rule: %w", target, optional.ErrNoSubscriber)
 	}
 	return err
+}
+
+// lookUpSubscriber is the [subscribers.Lookup] for a topic or a bus.
+func (c *client) lookUpSubscriber(ctx context.Context, target string, attempts int) error {
+	if serviceOf(target) == serviceEvents {
+		in := &eventbridge.ListRulesInput{EventBusName: &target, Limit: new(int32(1))}
+		out, err := callService(ctx, c, serviceEvents, "ListRules", c.events(attempts).ListRules, in)
+		if err != nil || len(out.Rules) > 0 {
+			return err
+		}
+	} else {
+		in := &sns.ListSubscriptionsByTopicInput{TopicArn: &target}
+		out, err := callService(ctx, c, serviceSNS, "ListSubscriptionsByTopic", c.sns(attempts).ListSubscriptionsByTopic, in)
+		confirmed := func(s snstypes.Subscription) bool { return arn.IsARN(aws.ToString(s.SubscriptionArn)) } // an unconfirmed one has no ARN yet
+		if err != nil || slices.ContainsFunc(out.Subscriptions, confirmed) {
+			return err
+		}
+	}
+	return fmt.Errorf("awssqs: %s has no subscription or rule: %w", target, optional.ErrNoSubscriber)
 }
 
 // invoke sends a message to a Lambda function. It does so asynchronously, so that an event that fails again goes to the
@@ -165,8 +178,8 @@ func (c *client) publishToTopic(ctx context.Context, topic string, o *outgoing) 
 	for name, v := range attrs {
 		in.MessageAttributes[name] = snstypes.MessageAttributeValue{DataType: v.DataType, StringValue: v.StringValue, BinaryValue: v.BinaryValue}
 	}
+	in.MessageGroupId = unlessEmpty(o.group) // a standard topic passes it on, for fair queues
 	if isFIFO(topic) {
-		in.MessageGroupId = &o.group
 		in.MessageDeduplicationId = &o.dedup
 	}
 	out, err := callService(ctx, c, serviceSNS, "Publish", c.sns(c.attempts).Publish, in, sns.WithAPIOptions(o.addTrace))

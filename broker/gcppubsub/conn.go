@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 )
 
 // pingInterval is the interval of gRPC's keepalive pings: the shortest that servers allow by default.
@@ -40,7 +41,8 @@ type conn struct {
 	pingsFindMissing atomic.Pointer[bool]
 	emulator         atomic.Pointer[bool]
 
-	destinations destinationCache // through which topic a publisher reaches each subscription
+	destinations destinationCache  // through which topic a publisher reaches each subscription
+	topicCheck   subscribers.Cache // whether new messages for a topic may go
 
 	// counts has a *pulledCount for each subscription whose messages are being counted by pulling them. Callers who ask
 	// meanwhile share that result.

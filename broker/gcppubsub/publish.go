@@ -4,8 +4,8 @@ package gcppubsub
 // service that has failed. If a Holdfast consumer reads that subscription, the message goes to its -back topic, which
 // only that consumer reads. Otherwise it usually goes through the subscription's own topic.
 //
-// Pub/Sub confirms a message even if no subscription keeps it. So after a publish, the driver checks that one exists,
-// or relies on a recent check.
+// Pub/Sub confirms a message even if no subscription keeps it. So the driver checks that one exists: before a new
+// message for a topic, by a recent lookup, and after any other message, by a new one.
 
 import (
 	"cmp"
@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 )
 
 // Publish implements [broker.Publisher]. A target is a subscription, or a topic (Exchange) with an ordering key (Key).
@@ -55,7 +56,9 @@ func (b *Broker) publishOnce(ctx context.Context, c *conn, target broker.Target,
 	switch {
 	case err != nil:
 		return wasCached, err
-	case to.verifier == nil: // the target is a topic, whose destination is not cached
+	case to.verifier == nil && subscribers.IsOperatorCopy(m): // the target is a topic, whose destination is not cached
+		return false, c.copyToTopic(ctx, to.topic, out)
+	case to.verifier == nil:
 		return false, c.publishToTopic(ctx, to.topic, out)
 	}
 	return wasCached, to.verifier.store(ctx, []*pubsubpb.PubsubMessage{out})[0]
@@ -79,10 +82,13 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 			return p, err
 		}
 		p = copies.prepare(ctx, to, out) // two steps: the publish, and the check that a subscription has kept it
+		// For a topic, one function replaces both steps. Key keeps the order.
 		if to.verifier == nil {
-			// For a topic, that check needs the permission to list its subscriptions, which a publisher may lack.
-			// publishToTopic tolerates that, so it replaces both steps. Key keeps the order.
-			p = sift.PreparedCopy{Key: p.Key, Publish: func() error { return copies.conn.publishToTopic(ctx, to.topic, out) }}
+			publish := copies.conn.publishToTopic
+			if subscribers.IsOperatorCopy(m) {
+				publish = copies.conn.copyToTopic
+			}
+			p = sift.PreparedCopy{Key: p.Key, Publish: func() error { return publish(ctx, to.topic, out) }}
 		}
 		return p, nil
 	})
@@ -143,23 +149,38 @@ func (dest destination) encode(m *broker.Message, target broker.Target) *pubsubp
 	return out
 }
 
-// publishToTopic publishes m, and then checks that the topic has a subscription. An identity that may only publish
-// cannot check, and gets no error for that.
+// publishToTopic publishes a new message, unless the topic is known to have no subscription.
 func (c *conn) publishToTopic(ctx context.Context, topic string, m *pubsubpb.PubsubMessage) error {
+	err := c.topicCheck.Check(ctx, topic, func(ctx context.Context) error {
+		err := c.lookUpSubscription(ctx, topic)
+		if errors.Is(err, broker.ErrMissing) {
+			return fmt.Errorf("gcppubsub: there is no topic %s: %w", topic, broker.ErrUnrouted)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.publish(ctx, topic, m)
+}
+
+// copyToTopic publishes an operator's copy, which counts only if a later lookup finds a subscription. It also looks
+// first, so that a lookup which keeps failing does not leave one more copy at each try.
+func (c *conn) copyToTopic(ctx context.Context, topic string, m *pubsubpb.PubsubMessage) error {
+	if err := c.verifyRouted(topic, routedCacheTTL); err != nil {
+		return err
+	}
 	if err := c.publish(ctx, topic, m); err != nil {
 		return err
 	}
-	if err := c.verifyRouted(topic, routedCacheTTL); !errors.Is(err, broker.ErrPermission) {
-		return err
-	}
-	return nil
+	return verificationError(c.verifyRouted(topic, 0))
 }
 
-// routedCacheTTL is how long a publisher trusts that a topic still has a subscription.
+// routedCacheTTL is how long the check before a copy trusts that a topic still has a subscription.
 const routedCacheTTL = time.Second
 
-// verifyRouted checks that a topic has a subscription, without which it confirms messages and drops them. It reuses a
-// lookup that is younger than maxAge.
+// verifyRouted is the strict check that a topic has a subscription: it fails if its lookup does. It reuses a lookup
+// that is younger than maxAge.
 func (c *conn) verifyRouted(topic string, maxAge time.Duration) error {
 	c.mu.Lock()
 	seen := c.subscribers[topic]
@@ -168,16 +189,22 @@ func (c *conn) verifyRouted(topic string, maxAge time.Duration) error {
 		return nil
 	}
 	began := time.Now()
-	switch err := c.checkHasSubscription(context.Background(), topic); {
-	case errors.Is(err, iterator.Done): // the list of its subscriptions is empty
-		return fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w", topic, optional.ErrNoSubscriber)
-	case err != nil:
-		return classify("see whether anybody subscribes to "+topic, "pubsub.topics.get", err)
+	if err := c.lookUpSubscription(context.Background(), topic); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.subscribers[topic] = began
 	return nil
+}
+
+// lookUpSubscription returns nil if a topic has a subscription, without which it confirms messages and drops them.
+func (c *conn) lookUpSubscription(ctx context.Context, topic string) error {
+	err := c.checkHasSubscription(ctx, topic)
+	if errors.Is(err, iterator.Done) { // the list of its subscriptions is empty
+		return fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w", topic, optional.ErrNoSubscriber)
+	}
+	return classify("see whether anybody subscribes to "+topic, "pubsub.topics.get", err)
 }
 
 // destination is a resolved target.

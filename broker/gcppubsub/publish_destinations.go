@@ -22,6 +22,9 @@ type destinationKey struct {
 	replay, imported bool
 }
 
+// isForNewMessages reports whether the key is a producer's, and not an operator's.
+func (k destinationKey) isForNewMessages() bool { return !k.replay && !k.imported }
+
 type cachedDestination struct {
 	at    time.Time
 	found chan struct{} // closed once to and err are set
@@ -30,13 +33,19 @@ type cachedDestination struct {
 }
 
 // get returns the destination for key. Concurrent callers share one call of find, and a failure is not cached.
-// wasCached is true if another caller has started that call.
+// wasCached is true if another caller has started that call. If find is denied or throttled, new messages keep the
+// destination that they had.
 func (d *destinationCache) get(ctx context.Context, key destinationKey, find func() (destination, error)) (to destination, wasCached bool, err error) {
-	entry, isNew := d.entry(key)
+	entry, expired, isNew := d.entry(key)
 	if isNew {
 		go func() {
 			defer close(entry.found)
-			if entry.to, entry.err = find(); entry.err != nil {
+			entry.to, entry.err = find()
+			if expired != nil && isAny(entry.err, broker.ErrPermission, broker.ErrUnreachable) {
+				<-expired.found
+				entry.to, entry.err = expired.to, expired.err
+			}
+			if entry.err != nil {
 				d.forget(key.queue)
 			}
 		}()
@@ -49,20 +58,24 @@ func (d *destinationCache) get(ctx context.Context, key destinationKey, find fun
 	}
 }
 
-// entry returns the current entry for key, or adds an empty one and drops those that have expired.
-func (d *destinationCache) entry(key destinationKey) (entry *cachedDestination, isNew bool) {
+// entry returns the current entry for key, or adds an empty one. expired is the one that this replaces, if any. Only
+// the entries for new messages are kept after their time.
+func (d *destinationCache) entry(key destinationKey) (entry, expired *cachedDestination, isNew bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if entry = d.entries[key]; entry != nil && time.Since(entry.at) < lookupInterval {
-		return entry, false
+		return entry, nil, false
 	}
 	if d.entries == nil {
 		d.entries = map[destinationKey]*cachedDestination{}
 	}
-	maps.DeleteFunc(d.entries, func(_ destinationKey, e *cachedDestination) bool { return time.Since(e.at) >= lookupInterval })
+	maps.DeleteFunc(d.entries, func(k destinationKey, e *cachedDestination) bool {
+		return !k.isForNewMessages() && time.Since(e.at) >= lookupInterval
+	})
+	expired = d.entries[key]
 	entry = &cachedDestination{at: time.Now(), found: make(chan struct{})}
 	d.entries[key] = entry
-	return entry, true
+	return entry, expired, true
 }
 
 func (d *destinationCache) forget(queue string) {
@@ -82,6 +95,7 @@ func (b *Broker) destinationOf(ctx context.Context, c *conn, target broker.Targe
 		to, err := b.findDestination(context.WithoutCancel(ctx), c, key) // others may wait for it
 		if err == nil {
 			to.verifier.onFailure = func() { c.destinations.forget(key.queue) }
+			to.verifier.forNewMessages = key.isForNewMessages()
 		}
 		return to, err
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 )
 
 // verifyInterval limits how often a subscription is looked up while copies go there. One lookup verifies all copies
@@ -60,6 +61,11 @@ type subscriptionVerifier struct {
 	// replaced a topic or a subscription.
 	onFailure func()
 
+	// forNewMessages is set for a producer, which removes no original. Its messages pass if a lookup fails, unless the
+	// last one found that nothing keeps them. Only verifyLoop uses noLookupUntil.
+	forNewMessages bool
+	noLookupUntil  time.Time
+
 	// With a sessionCtx, a watch stands in for most lookups. Only verifyLoop uses these.
 	sessionCtx context.Context
 	watch      *subscriptionWatch
@@ -85,12 +91,17 @@ func (v *subscriptionVerifier) hasInstance() bool {
 	return v.instance != ""
 }
 
+// lastFound returns the result of the last lookup.
+func (v *subscriptionVerifier) lastFound() (instance string, missing bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.instance, v.missing
+}
+
 // currentInstance returns the instance id of the subscription that will keep what is published now. It waits for a
 // lookup if the last one has failed.
 func (v *subscriptionVerifier) currentInstance() (instance string, err error) {
-	v.mu.Lock()
-	missing, instance := v.missing, v.instance
-	v.mu.Unlock()
+	instance, missing := v.lastFound()
 	if !missing {
 		return instance, nil
 	}
@@ -221,6 +232,10 @@ func (v *subscriptionVerifier) answer(pending pendingVerification, instance stri
 // check returns the instance id of the subscription that exists now. It asks the watch, or else looks the subscription
 // up and, in a session, begins to watch it. missing forces the lookup.
 func (v *subscriptionVerifier) check(missing bool) (instance string, err error) {
+	if !missing && time.Now().Before(v.noLookupUntil) {
+		instance, _ = v.lastFound()
+		return instance, nil
+	}
 	if !missing && v.watch != nil && v.watch.confirm(v.sessionCtx) {
 		return v.watch.instance, nil
 	}
@@ -243,6 +258,7 @@ func (v *subscriptionVerifier) lookUp() (instance string, err error) {
 	for try := 0; ; try++ {
 		sub, err := v.conn.subscription(context.Background(), v.queue.subscription())
 		isUsersOwn := err == nil && v.ownedByUser
+		last, wasMissing := v.lastFound()
 		switch {
 		case isUsersOwn && sub.GetFilter() != v.filter:
 			return v.recordLookup("", "has another filter now") // so it may not have taken the copies
@@ -253,6 +269,9 @@ func (v *subscriptionVerifier) lookUp() (instance string, err error) {
 			return v.recordLookup(sub.GetLabels()[labelInstance], lossReason(sub, v.topic))
 		case errors.Is(err, broker.ErrMissing):
 			return v.recordLookup("", "is missing")
+		case v.forNewMessages && !wasMissing:
+			v.noLookupUntil = time.Now().Add(subscribers.PauseAfterFailure)
+			return last, nil
 		// Give up if no retry can help, or if no time is left. Otherwise sleepIfBefore has slept, and the loop goes on.
 		case broker.Permanent(err), !v.conn.sleepIfBefore(wait.Backoff(try, minBackoff, v.conn.callTimeout), until):
 			v.invalidate() // stop publishing, or each retry of the caller would leave one more copy

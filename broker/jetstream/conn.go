@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 )
 
 // This file has one connection to NATS: how it is made and how it ends, the requests on it, and the check of the
@@ -37,6 +38,8 @@ type conn struct {
 	process     serverProcess  // its explain adds to an error what is wrong with an embedded server's process
 	limit       workLimit      // the size limit of the stream that has the retries, if any
 	subjects    streamSubjects // a cache of each stream's subjects
+
+	subjectCheck subscribers.Cache // whether a stream would keep the new messages of a subject
 
 	// outlasted serves the search for failed messages in streams that remove a message soon after its acknowledgement.
 	// It maps a consumer (source) to the sequence up to which messages have had time for that (outlastedRemoval).

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 )
 
 // A message can be published to a user's stream, by its subject, or to one queue (STREAM/CONSUMER). For a queue that
@@ -59,7 +60,7 @@ func (r *router) publishMessage(ctx context.Context, target broker.Target, m *br
 	// After its first message, the router relies on a cached lookup of the consumer, which may be gone by now. The work
 	// stream would still confirm the message, so the consumer is looked up again while the PubAck is awaited. That
 	// leaves out a message that an operator has imported, edited or replayed, which is routed as in a replay.
-	needsCheck := r.used && toSource && !isFromOperator(m)
+	needsCheck := r.used && toSource && !subscribers.IsOperatorCopy(m)
 	r.used = true
 	if needsCheck && !r.conn.alive() { // fail now: after a send, nobody could say whether it arrived
 		return nil, fmt.Errorf("jetstream: the connection was lost: %w", broker.ErrUnreachable)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -95,15 +96,13 @@ func (r *router) checkTarget(ctx context.Context, m outgoing, to broker.Target) 
 // addressPublished is address for a message of Publish, whose encoded form is out. One that an operator has imported,
 // edited or replayed is routed like a replay's copy. Any other must reach its queue alone, and no other consumer.
 func (r *router) addressPublished(ctx context.Context, out outgoing, target broker.Target, m *broker.Message) (broker.Target, string, error) {
-	if target.Queue != "" && isFromOperator(m) {
+	if target.Queue != "" && subscribers.IsOperatorCopy(m) {
 		original := *m
 		original.Origin = broker.Origin{Exchange: streamOf(target.Queue), Key: target.Key}
 		return r.address(ctx, out, target, &broker.Stored{Message: &original})
 	}
-	// Look up a stream each time, without the cache. Unlike for a queue (withConsumerCheck), nothing checks afterwards
-	// that it has kept the message.
 	if target.Queue == "" {
-		stream, err := r.broker.resolveTarget(ctx, r.conn, out, target)
+		stream, err := r.addressSubject(ctx, out, target, m)
 		return target, stream, err
 	}
 	target, err := r.redirectPublication(ctx, target)
@@ -117,9 +116,22 @@ func (r *router) addressPublished(ctx context.Context, out outgoing, target brok
 	return target, stream, err
 }
 
-func isFromOperator(m *broker.Message) bool {
-	marked := func(name string) bool { return m.Headers[name] != nil }
-	return slices.ContainsFunc([]string{broker.HeaderImported, broker.HeaderEdited, broker.HeaderReplayID}, marked)
+// addressSubject is addressPublished for a stream and a subject. Nothing checks afterwards that the stream has kept the
+// message, so an operator's copy gets a lookup of its own.
+func (r *router) addressSubject(ctx context.Context, out outgoing, target broker.Target, m *broker.Message) (stream string, err error) {
+	if subscribers.IsOperatorCopy(m) {
+		return r.broker.resolveTarget(ctx, r.conn, out, target)
+	}
+	if stream, err = r.broker.route(out, target); err != nil {
+		return "", err
+	}
+	err = r.conn.subjectCheck.Check(ctx, stream+" "+target.Key, func(ctx context.Context) error {
+		return r.conn.checkSubjectRetained(ctx, stream, target.Key)
+	})
+	if err == nil && !r.conn.alive() { // fail now: after a send, nobody could say whether it arrived
+		err = fmt.Errorf("jetstream: the connection was lost: %w", broker.ErrUnreachable)
+	}
+	return stream, err
 }
 
 // redirectCopy is redirect, but refuses a subject that may not be the original's. The server reports subjects in JSON,
@@ -448,8 +460,8 @@ func checkStillRead(s source, to broker.Target, created time.Time, info *jetstre
 		return fmt.Errorf("jetstream: consumer %v was deleted: %w: %w", s, broker.ErrUnrouted, broker.ErrUnknown)
 	case to.Queue != "": // it went to Holdfast's work stream, which keeps it in any case
 		return nil
-	case err != nil:
-		return fmt.Errorf("jetstream: it is not known whether consumer %v gets the message: %w: %s", s, broker.ErrUnknown, err.Error())
+	case err != nil: // it is stored, and the last answer was that s reads it, so an error would only repeat it
+		return nil
 	case !info.Created.Equal(created), !consumerMatches(info.Config, to.Key):
 		return fmt.Errorf("jetstream: consumer %v has changed, and may not get the message: %w", s, broker.ErrUnknown)
 	}

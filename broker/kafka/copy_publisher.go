@@ -24,7 +24,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -45,9 +47,11 @@ type copyBuilder struct {
 	targets sift.TargetCache[destination]
 	members sift.TargetCache[groupMembers]
 
-	// groupIsOptional is set when an application publishes. Unlike an operator, it needs no right to describe the
-	// target's group, so membersOf takes a denial for a group without members.
+	// groupIsOptional is set for [Broker.Publish], which needs no right to describe the
+	// target's group. So membersOf takes a denial for a group without members.
 	groupIsOptional bool
+
+	readers subscribers.Cache // for checkNewRecordRead
 }
 
 // resolve returns the topic for a target. The key does not affect that, so it is left out of the cache.
@@ -70,18 +74,39 @@ func (c *copyBuilder) membersOf(ctx context.Context, group string) (groupMembers
 // checkRead refuses a copy that nobody would read. Only Holdfast's consumers read a group's retry topic, so that is the
 // case if all members that consume the source use another client.
 func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destination, r record) error {
-	topic, group, isGroup := strings.Cut(t.Queue, "/")
-	if !isGroup || to.kind != retryTopic {
+	src, needsReader := retriedSource(t, to, r)
+	if !needsReader {
 		return nil
 	}
-	if to.sources != nil { // the group reads a list of topics, so the record says which is its source
-		topic = parsePartition(cmp.Or(r.home, r.position)).topic
-	}
-	members, err := c.membersOf(ctx, group) // without members, as after an error, why is empty
-	if why := members.unreadRetries(source{topic, group}, to.name); why != "" {
+	members, err := c.membersOf(ctx, src.group) // without members, as after an error, why is empty
+	if why := members.unreadRetries(src, to.name); why != "" {
 		return fmt.Errorf("kafka: %s: %w", why, broker.ErrUnrouted)
 	}
 	return err
+}
+
+// checkNewRecordRead is checkRead for a producer's record, which also goes if the group cannot be described.
+func (c *copyBuilder) checkNewRecordRead(ctx context.Context, t broker.Target, to destination, r record) error {
+	src, needsReader := retriedSource(t, to, r)
+	if !needsReader {
+		return nil
+	}
+	return c.readers.Check(ctx, src.String(), func(ctx context.Context) error {
+		members, err := c.broker.cluster.describeMembers(ctx, src.group)
+		if why := members.unreadRetries(src, to.name); why != "" {
+			return fmt.Errorf("kafka: %s: %w", why, optional.ErrNoSubscriber)
+		}
+		return err
+	})
+}
+
+// retriedSource returns the topic and group to which r belongs, if it goes to a group's retry topic.
+func retriedSource(t broker.Target, to destination, r record) (src source, toRetryTopic bool) {
+	topic, group, isGroup := strings.Cut(t.Queue, "/")
+	if to.sources != nil { // the group reads a list of topics, so the record says which is its source
+		topic = parsePartition(cmp.Or(r.home, r.position)).topic
+	}
+	return source{topic, group}, isGroup && to.kind == retryTopic
 }
 
 // build returns the record to publish for a. r is the stored record, and m is the same as an operator sees it. With

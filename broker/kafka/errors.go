@@ -61,6 +61,9 @@ func isUnknownTopic(err error) bool {
 
 func isTooLarge(err error) bool { return isAny(err, kerr.MessageTooLarge, kerr.RecordListTooLarge) }
 
+// isInvalid reports whether a batch was refused for one of its records, such as one without a key for a compacted topic.
+func isInvalid(err error) bool { return isAny(err, kerr.InvalidRecord, kerr.InvalidTimestamp) }
+
 func unsupported(format string, args ...any) error {
 	return fmt.Errorf("kafka: %s: %w", fmt.Sprintf(format, args...), broker.ErrUnsupported)
 }
@@ -79,7 +82,7 @@ func publishResult(topic string, err error) error {
 		return fmt.Errorf("kafka: grant Write on topic %s: %w: %w: %w", topic, broker.ErrRefused, broker.ErrPermission, err)
 	case isTooLarge(err):
 		return fmt.Errorf("kafka: the record is larger than max.message.bytes of topic %s: %w: %w", topic, broker.ErrRefused, err)
-	case isAny(err, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.UnsupportedCompressionType, kerr.PolicyViolation):
+	case isInvalid(err), isAny(err, kerr.UnsupportedCompressionType, kerr.PolicyViolation):
 		return fmt.Errorf("kafka: topic %s did not take the record: %w: %w", topic, broker.ErrRefused, err)
 	}
 	return fmt.Errorf("kafka: it is not known whether topic %s has the record: %w: %w", topic, broker.ErrUnknown, err)

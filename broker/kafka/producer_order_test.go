@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -36,6 +37,7 @@ func inOrderScene(t *testing.T, test func(s orderScene)) {
 func (s orderScene) send(name string, size int) outgoingRecord {
 	header := kgo.RecordHeader{Key: name}
 	out := outgoingRecord{record: &kgo.Record{Partition: partitionByKey, Key: []byte(name[:1]), Value: make([]byte, size), Headers: []kgo.RecordHeader{header}}}
+	out.done = func(error) { s.sent <- name + " fails" }
 	if !s.order.holdBack(out) {
 		s.order.sendBatched(out)
 	}
@@ -77,13 +79,28 @@ func TestKeyOrder_refused_records_go_before_those_that_came_meanwhile(t *testing
 	inOrderScene(t, func(s orderScene) {
 		first := s.send("a1", 1)
 		second := s.send("a2", 1)
-		s.order.refused(first)
+		s.order.refused(first, kerr.MessageTooLarge)
 		third := s.send("a3", 1)
 		s.wantSent("a1", "a2")
 
-		s.order.refused(second)
+		s.order.refused(second, kerr.MessageTooLarge)
 		s.wantSent("a1 alone", "a2 alone", "a3")
 
 		s.order.answered(third)
+	})
+}
+
+// a2 reaches the client after Kafka has refused the batch of a1 and b1, but before the client has said so.
+func TestKeyOrder_the_neighbour_of_an_invalid_record_is_never_stored_behind_a_later_one(t *testing.T) {
+	inOrderScene(t, func(s orderScene) {
+		first := s.send("a1", 1)
+		other := s.send("b1", 1)
+		second := s.send("a2", 1)
+		s.order.refused(first, kerr.InvalidRecord)
+		s.order.refused(other, kerr.InvalidRecord)
+		s.wantSent("a1", "b1", "a2", "b1 alone")
+
+		s.order.answered(second)
+		s.wantSent("a1 fails")
 	})
 }

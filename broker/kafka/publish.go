@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/subscribers"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
@@ -42,7 +43,7 @@ const maxCollected = 1024
 // PublishMany implements [broker.Serial]. So that records share a request, it collects them until the caller waits for
 // an outcome, but for at most 10 ms.
 func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func()) {
-	// The builder resolves and caches targets. An application needs no right to describe a target's group.
+	// The builder resolves and caches targets. Its callers need no right to describe a target's group.
 	copies := copyBuilder{broker: b, groupIsOptional: true}
 	batch := newBatcher(b.producer.sendTogether)
 	return func(target broker.Target, m *broker.Message) (func() error, error) {
@@ -55,7 +56,11 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 			return nil, err
 		}
 		// Refuse a record for a retry topic that the group's present members would not read.
-		err = copies.checkRead(ctx, target, to, r)
+		if subscribers.IsOperatorCopy(m) {
+			err = copies.checkRead(ctx, target, to, r)
+		} else {
+			err = copies.checkNewRecordRead(ctx, target, to, r)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -207,3 +207,31 @@ func (s *scene) storedIDs(topic string) (ids []string) {
 	}
 	return ids
 }
+
+// A compacted topic takes no record without a key, and Kafka refuses its whole batch.
+func TestPublishMany_fails_an_invalid_record_alone(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		const messages, invalidAt = 20, 10
+		batch := messagesOfOneKey(messages, 10)
+		batch[invalidAt].OrderingKey = ""
+		send, end := s.operator.PublishMany(s.Context()) // it collects the records, so they share a batch
+		defer end()
+		var outcomes []func() error
+		for _, m := range batch {
+			outcome, err := send(broker.Target{Exchange: s.topic}, m)
+			must(s, err)
+			outcomes = append(outcomes, outcome)
+		}
+
+		for i, outcome := range outcomes {
+			if i == invalidAt {
+				s.wantError(outcome(), broker.ErrRefused)
+			} else {
+				must(s, outcome())
+			}
+		}
+		if got := s.storedIDs(s.topic); !slices.Equal(got, slices.Delete(numbered("", messages), invalidAt, invalidAt+1)) {
+			s.Errorf("Kafka has stored %v", got)
+		}
+	}, "cleanup.policy=compact")
+}

@@ -3,8 +3,6 @@ package failures
 import (
 	"cmp"
 	"context"
-	"crypto/ecdh"
-	"crypto/hpke"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -242,13 +239,7 @@ func leftInPlace(in Source, count int64) Leftover {
 
 // The request to a server goes through the database, whose logs and backups would keep the value. A digest is no
 // better, since anybody can try all phone numbers. So the asker first gets the server's public key, and encrypts the
-// request. The answer, which has message ids, is encrypted too. The private keys exist only in memory.
-
-// sealedMessage is the part of a [holdRequest] or a [holdAnswer] that is for an erasure.
-type sealedMessage struct {
-	Key  []byte // the sender's public key
-	Data []byte // an [erasureCheck] or a list of [Leftover]; empty while the two sides exchange their keys
-}
+// request: see hold_seal.go.
 
 // erasureCheck asks a server to look for a value.
 type erasureCheck struct {
@@ -256,77 +247,28 @@ type erasureCheck struct {
 	Queues       []queueToCheck
 }
 
-var (
-	erasureKEM = hpke.DHKEM(ecdh.P256())
-	erasureKey = sync.OnceValues(erasureKEM.GenerateKey) // this process's private key
-)
-
-// seal encrypts content for the owner of a public key. Without that key, the message has only this process's own.
-func seal(recipientKey []byte, content any) (*sealedMessage, error) {
-	own, err := erasureKey()
-	if err != nil {
-		return nil, err
-	}
-	m := &sealedMessage{Key: own.PublicKey().Bytes()}
-	if recipientKey == nil {
-		return m, nil
-	}
-	recipient, keyErr := erasureKEM.NewPublicKey(recipientKey)
-	plain, err := json.Marshal(content)
-	if err := cmp.Or(keyErr, err); err != nil {
-		return nil, err
-	}
-	m.Data, err = hpke.Seal(recipient, hpke.HKDFSHA256(), hpke.AES256GCM(), nil, plain)
-	return m, err
-}
-
-// open decrypts a message that was sealed for this process.
-func (m *sealedMessage) open(content any) error {
-	own, err := erasureKey()
-	if err != nil {
-		return err
-	}
-	plain, err := hpke.Open(own, hpke.HKDFSHA256(), hpke.AES256GCM(), nil, m.Data)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(plain, content)
-}
-
 // askToCheck has the server named reader carry out a check.
-func askToCheck(ctx context.Context, db database, reader string, check erasureCheck) (left []Leftover, err error) {
-	ask := func(serverKey []byte) (*sealedMessage, error) {
-		request, err := seal(serverKey, check)
-		if err != nil {
-			return nil, err
-		}
-		answers, err := askHoldReader(ctx, db, reader, holdRequest{Erasure: request})
-		if err == nil && (len(answers) != 1 || answers[0].Erasure == nil) {
-			err = errors.New("holdfast serve did not understand the request, as an older release does not")
-		}
-		if err != nil {
-			return nil, err
-		}
-		return answers[0].Erasure, nil
-	}
-	greeting, err := ask(nil)
+func askToCheck(ctx context.Context, db database, reader string, check erasureCheck) ([]Leftover, error) {
+	_, serverKey, err := exchangeWithReader(ctx, db, reader, holdRequest{})
 	if err != nil {
 		return nil, err
 	}
-	answer, err := ask(greeting.Key)
+	request, err := seal(serverKey, check)
 	if err != nil {
 		return nil, err
 	}
-	err = answer.open(&left)
-	return left, err
+	answers, err := askHoldReader(ctx, db, reader, holdRequest{Erasure: request})
+	if err != nil {
+		return nil, err
+	}
+	if len(answers) != 1 {
+		return nil, errors.New("holdfast serve could not read the request")
+	}
+	return answers[0].Leftovers, nil
 }
 
-// answerErasure is the server's side of [askToCheck]. It returns nil for a request that it cannot read.
-func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessage) *sealedMessage {
-	if len(request.Data) == 0 {
-		greeting, _ := seal(nil, nil)
-		return greeting
-	}
+// answerErasure is the server's side of [askToCheck]. It gives no answer to a request that it cannot read.
+func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessage) []holdAnswer {
 	var check erasureCheck
 	if request.open(&check) != nil {
 		return nil
@@ -341,8 +283,7 @@ func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessag
 		c := queueChecker{queueToCheck: q, driver: b.unwrapped().(holdDriver), namespace: b.Namespace, inMessage: e.inMessage}
 		left = append(left, c.run(ctx)...)
 	}
-	answer, _ := seal(request.Key, left)
-	return answer
+	return []holdAnswer{{Leftovers: left}}
 }
 
 // withHoldsOfParked adds the hold that belongs to each parked queue. A server that watches no queues, and has stored

@@ -73,7 +73,7 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 	defer cancel()
 	var answers []holdAnswer
 	if request.Erasure != nil {
-		answers = []holdAnswer{{Erasure: s.answerErasure(readCtx, request.Erasure)}}
+		answers = s.answerErasure(readCtx, request.Erasure)
 	}
 	for _, in := range request.Sources {
 		answer := s.readHold(readCtx, request, in)
@@ -81,10 +81,14 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, memo Memo) error 
 		answer.Unreported = !s.newSender().hearsOutcomes(s.brokers[in.Broker])
 		answers = append(answers, answer)
 	}
+	sealed, err := seal(request.ReplyKey, answers)
+	if err != nil {
+		return fmt.Errorf("an answer with held messages: %w", err)
+	}
 	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
 		// Answer only if the request is still there. Otherwise its asker has left, and would not remove the answer.
 		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, memo.Key)) > 0 {
-			saveMemo(t, memoHoldAnswer, memo.Key, t.EncodeRecord(answers), holdReadTimeout)
+			saveMemo(t, memoHoldAnswer, memo.Key, t.EncodeRecord(sealed), holdReadTimeout)
 		}
 		return nil
 	})

@@ -28,7 +28,7 @@ const (
 	// The kinds of memos.
 	memoHoldReader  = "hold reader"  // a server's offer, under its name: the brokers whose holds it reads
 	memoHoldRequest = "hold request" // a [holdRequest], under the server's name and a random id
-	memoHoldAnswer  = "hold answer"  // a list of [holdAnswer], under the key of the request
+	memoHoldAnswer  = "hold answer"  // a sealed list of [holdAnswer], under the key of the request
 
 	counterHoldRequests = "hold_requests" // grows with each request; servers poll it
 	counterHoldsReadAt  = "holds_read_at" // the last heartbeat of a server with an offer, in microseconds
@@ -39,7 +39,8 @@ const (
 
 // holdRequest asks one server for the held messages that a replay would take.
 type holdRequest struct {
-	Erasure *sealedMessage `json:",omitempty"` // instead of all else: see erase_broker.go
+	ReplyKey []byte         // the public key for which the answers are encrypted
+	Erasure  *sealedMessage `json:",omitempty"` // an [erasureCheck], instead of all that follows
 
 	Request Request
 	Sources []Source // the queues whose holds to read
@@ -55,7 +56,7 @@ type holdRequest struct {
 
 // holdAnswer is what a replay would take from the hold of one queue.
 type holdAnswer struct {
-	Erasure *sealedMessage `json:",omitempty"` // as in [holdRequest]
+	Leftovers []Leftover `json:",omitempty"` // the whole answer to an erasure
 
 	Source   Source
 	Messages []heldMessage
@@ -193,7 +194,19 @@ var errNoHoldAnswer = errors.New("holdfast serve did not answer")
 
 // askHoldReader sends a request to the server named reader, and polls for its answer. It gives up when the request
 // expires, or the server's offer does.
-func askHoldReader(ctx context.Context, db database, reader string, request holdRequest) (answers []holdAnswer, err error) {
+func askHoldReader(ctx context.Context, db database, reader string, request holdRequest) ([]holdAnswer, error) {
+	answers, _, err := exchangeWithReader(ctx, db, reader, request)
+	return answers, err
+}
+
+// exchangeWithReader is [askHoldReader], and also returns the server's public key.
+func exchangeWithReader(ctx context.Context, db database, reader string, request holdRequest) (answers []holdAnswer, serverKey []byte, err error) {
+	own, err := sealingKey()
+	if err != nil {
+		return nil, nil, err
+	}
+	request.ReplyKey = own.PublicKey().Bytes()
+	var sealed sealedMessage
 	key := reader + " " + randomToken()
 	err = db.write(ctx, "asking for held messages", func(t *tx) error {
 		saveMemo(t, memoHoldRequest, key, t.EncodeRecord(request), holdReadTimeout+heartbeatTimeout)
@@ -209,7 +222,7 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 			isRequestOpen := len(queryMemos(t, memoHoldRequest, `AND name = $3`, key)) > 0
 			for _, m := range queryMemos(t, memoHoldAnswer, `AND name = $3`, key) {
 				answered = true
-				return json.Unmarshal([]byte(m.Value), &answers)
+				return json.Unmarshal([]byte(m.Value), &sealed)
 			}
 			if !isRequestOpen || len(queryMemos(t, memoHoldReader, `AND name = $3`, reader)) == 0 {
 				return errNoHoldAnswer
@@ -224,10 +237,13 @@ func askHoldReader(ctx context.Context, db database, reader string, request hold
 			[]string{memoHoldReader, memoHoldRequest, memoHoldAnswer}, key, microsOf(t.Now))
 		return nil
 	})
+	if err == nil && answered {
+		err = sealed.open(&answers)
+	}
 	for i := range answers {
 		answers[i].wasRead = true
 	}
-	return answers, err
+	return answers, sealed.Key, err
 }
 
 // saveMemo stores or replaces a memo, which expires after ttl.

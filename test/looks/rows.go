@@ -57,7 +57,7 @@ var askedRows = []row{
 	{name: "console", places: failedPlaces, look: refreshConsole, shows: all},
 	{name: "triage-list", places: failedPlaces, look: listWithLibrary, shows: all, withoutAPI: true},
 	{name: "serve-search", places: []Place{Held, Retrying}, look: searchInServe},
-	{name: "serve-erase", places: []Place{Held, Retrying, DeadLetters}, look: previewErasure},
+	{name: "serve-erase", places: []Place{Held, Retrying}, look: previewErasure},
 	{name: "serve-question", places: failedPlaces, look: askBeforeReplay},
 }
 

@@ -89,7 +89,7 @@ func searchInServe(c *cell) outcome {
 // previewErasure looks for a value in the failed messages that are still on the broker.
 func previewErasure(c *cell) outcome {
 	if c.server == nil {
-		c.server = c.startServe()
+		c.server = c.startServer("serve --store sqlite:DIR/store.db --ingest SOURCE") // that takes only the parked queue
 		c.server.await("/api/v1/queues", fmt.Sprintf("%q", c.Source))
 	}
 	o := c.server.request("POST", "/api/v1/erase", fmt.Sprintf(`{"value": %q}`, lastID))

@@ -139,6 +139,13 @@ func TestEraseWritesNoFormOfTheValueToTheDatabase(t *testing.T) {
 	o.failWithPhone("orders.hold", "hers-first", customerPhone)
 	o.serveBroker(o.Broker)
 	o.erasePhone("", cmdutil.ExitOK, "1 held message in orders.hold on main has the value")
+	source := failures.Source{Broker: "main", Queue: "orders"}
+	list, err := o.store.Messages.Held(t.Context(), "queue:orders")
+	if err != nil || len(list.Messages) != 1 {
+		t.Fatalf("got %+v, %v", list, err)
+	}
+	_, err = o.store.Messages.GetHeld(t.Context(), source, list.Messages[0].Key) // nor do the list and the opened message stay
+	o.must(err)
 	var files string
 	for _, suffix := range []string{"", "-wal"} {
 		data, err := os.ReadFile(strings.TrimPrefix(o.databaseURL, "sqlite:") + suffix)

@@ -135,7 +135,7 @@ func (p textPrinter) emptyAnswer(summaries []queuesession.Summary) string {
 	hasUncounted := slices.ContainsFunc(summaries, func(s queuesession.Summary) bool { return s.FailedAtLeast })
 	scope.AddGapIf(hasUncounted, "some messages could not be counted")
 
-	subject := coverage.Messages(p.req.isFiltered()) // What the answer says that there are none of.
+	subject := coverage.Messages(p.req.isFiltered())                  // What the answer says that there are none of.
 	countsNoSource := len(summaries) == 0 && !p.req.namesFailureQueue // so what waits with a consumer is unknown
 	mayFailElsewhere := len(p.scan.browsed) == 0 || p.scan.hasSuspects || countsNoSource ||
 		slices.ContainsFunc(summaries, func(s queuesession.Summary) bool { return s.MayHaveFailed || s.HasUnseen })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
@@ -299,6 +300,11 @@ func (p *Plan) silenceFor(targets []Target) time.Duration {
 	return outcome.OutlastRetries(period, ownRetries)
 }
 
+func isPaused(t *tx, target Target) bool {
+	record := loadSources(t, t.Now, target.Queue)[incident.Source{Broker: target.Broker, Queue: target.Queue}]
+	return record != nil && record.Control.Paused()
+}
+
 // whySilenceIsInconclusive says why a copy could fail now without the store hearing of it, or has had no chance to fail
 // yet. Otherwise it returns "".
 func (p trialView) whySilenceIsInconclusive(t *tx) string {
@@ -306,6 +312,9 @@ func (p trialView) whySilenceIsInconclusive(t *tx) string {
 	silence := outcome.Silence{SentAt: tr.SentAt, QuietAt: tr.QuietAt, TimeToFail: p.Patience, HasOutcome: tr.Heard > 0}
 	for i, target := range withQueueStatus(t, p.Targets) {
 		if why := silence.WhyInconclusive(p.observed(target)); tr.Targets[i] && why != "" {
+			if target.Seen.Consumers == 0 && isPaused(t, target) { // its consumers have left only for that
+				return "queue " + target.Queue + " is paused, until somebody runs holdfast queue resume " + textfmt.ShellOperands(target.Queue)
+			}
 			return why
 		}
 	}

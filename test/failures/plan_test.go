@@ -17,6 +17,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
@@ -199,6 +202,21 @@ func TestTrial_takes_silence_for_success_only_if_somebody_consumes(t *testing.T)
 		equal(s, "sent", s.awaitNote(id, "queue orders has no consumer").Fates, fates{failures.Sent: 1})
 		s.consume(succeed)
 		equal(s, "it says so", s.awaitStage(id, failures.Finished).Trial.Assumed, true)
+	})
+}
+
+func TestTrial_names_a_pause_and_not_a_missing_consumer(t *testing.T) {
+	withBrokerEnv(t, 3, func(s *brokerEnv) {
+		s.config.Brokers[0].Driver = withoutReceipts{s.broker}
+		s.serve()
+		orders := incident.Source{Broker: s.config.Brokers[0].Name, Queue: "orders"}
+		seen := s.Store.SourceQueues().Record(s.Context(), incident.Survey{Queues: []incident.Queue{{Source: orders}}})
+		_, err := s.Store.SourceQueues().Steer(s.Context(), orders, queuestate.Change{Action: queuestate.Pause, By: "anna", Limits: &queues.Rules{}})
+		if err := errors.Join(seen, err); err != nil {
+			t.Fatal(err)
+		}
+		id := s.start(failures.Request{Kind: failures.Replay, Patience: time.Millisecond})
+		equal(s, "sent", s.awaitNote(id, "queue orders is paused").Fates, fates{failures.Sent: 1})
 	})
 }
 

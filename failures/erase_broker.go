@@ -72,6 +72,8 @@ type queueToCheck struct {
 	Kind   string // as in [Leftover]
 	Count  int64  // as of a server's last poll; may be [queues.Uncounted]
 
+	DelayQueues []string // for leftRetrying, if a server has listed them
+
 	Drained   bool // a server takes its messages into the store
 	Troubled  bool // a server tries that, and fails
 	MayBeLive bool // only its name suggests failures
@@ -119,7 +121,7 @@ const nextRunServe = "Run this release of holdfast serve with the store and all 
 // leftWithoutReader goes by the last counts, for the queues of a broker that no server offers to read.
 func leftWithoutReader(all []queueToCheck) (left []Leftover) {
 	for _, q := range all {
-		if q.Count != 0 && q.Kind != leftRetrying {
+		if q.Count > 0 || q.Count < 0 && q.Kind != leftRetrying {
 			l := Leftover{Kind: q.Kind, Broker: q.Broker, Queue: q.Queue, Count: q.Count, Unchecked: "no holdfast serve reads this broker", Next: nextRunServe}
 			if q.Kind == leftHeld {
 				l.Queue = "the hold of " + q.Queue
@@ -210,8 +212,8 @@ func (s *brokerSurvey) addWatched(t *tx) {
 		if track.KeepsDeadLetters { // no service consumes it
 			continue
 		}
-		if status.Retrying != 0 {
-			s.add(queueToCheck{Source: Source(status.Source), Kind: leftRetrying, Count: status.Retrying})
+		if status.Retrying != 0 || len(track.DelayQueues) > 0 {
+			s.add(queueToCheck{Source: Source(status.Source), Kind: leftRetrying, Count: status.Retrying, DelayQueues: track.DelayQueues})
 		}
 		held := max(status.Held, status.HeldAfterLastAttempt())
 		if track.Held > 0 { // an old count says more than none
@@ -336,14 +338,16 @@ func (c *queueChecker) run(ctx context.Context) (left []Leftover) {
 	case leftHeld:
 		names = []string{c.driver.HoldPlace(c.Queue)}
 	case leftRetrying:
-		names = refused.DelayQueues(ctx, c.driver, c.Queue, nil)
+		if names = c.DelayQueues; len(names) == 0 {
+			names = refused.DelayQueues(ctx, c.driver, c.Queue, nil)
+		}
 	}
 	for _, name := range names {
 		found := c.check(ctx, name)
 		left = append(left, c.describeMatches(name, &found)...)
-		// A busy service always has retries, and most brokers cannot show them. So they count as live work, unless they
-		// are seen to have the value.
-		if found.unchecked != 0 && c.Kind != leftRetrying {
+		// Retries that a broker can neither show nor count are like its live work: nothing tells when there are none.
+		isLiveWork := c.Kind == leftRetrying && found.unchecked < 0 && c.Count <= 0
+		if found.unchecked != 0 && !isLiveWork {
 			l := Leftover{Kind: c.Kind, Broker: c.Broker, Queue: name, Count: found.unchecked, Unchecked: found.cause}
 			l.Next, l.Command = c.stepToEmpty(found.isCostly)
 			left = append(left, l)

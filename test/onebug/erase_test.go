@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +56,7 @@ func TestEraseOnRabbitMQFindsARetry(t *testing.T) {
 	c := newCell(t, newRabbitMQQueue(t, testenv.Need(t, "rabbitmq4")))
 	c.hasStore = true
 	c.startService(func(conf *holdfast.ConsumerConfig) {
-		conf.Policy.Ladder = slices.Repeat([]time.Duration{90 * time.Second}, 10)
+		conf.Policy.Ladder = []time.Duration{23 * time.Minute} // no default has a delay queue of this name
 	})
 	c.send(c.Publish, held, 2)
 	c.startServe()

@@ -31,6 +31,9 @@ type brokerView struct {
 	// the poll is older than maxTotalsAge.
 	totals map[string]*optional.Totals
 
+	// delayQueues has the queues in which each one's retries wait.
+	delayQueues map[string][]string
+
 	// leadsToService has the delay queues of other libraries, whose messages expire into a work queue.
 	leadsToService map[string]bool
 
@@ -41,6 +44,7 @@ type brokerView struct {
 func newBrokerView(look console.Look) *brokerView {
 	v := &brokerView{Look: look, listed: listedQueues(look), totals: map[string]*optional.Totals{}, leadsToService: map[string]bool{}}
 	if len(v.listed) > 0 {
+		v.delayQueues = map[string][]string{}
 		v.withDelayedTasks = queuerole.WithDelayedTasks(look.Facts.RabbitMQ, look.VHost)
 	}
 	for name, q := range v.listed {
@@ -57,6 +61,8 @@ func newBrokerView(look console.Look) *brokerView {
 			// new failures.
 			if look.Facts.RoleOf(q) == doctor.RoleRung {
 				workQueueTotals.Copies += q.Totals.Published
+				source := returnsTo(look.Facts, q)
+				v.delayQueues[source] = append(v.delayQueues[source], q.Name)
 			}
 		}
 	}
@@ -98,6 +104,7 @@ func (v *brokerView) addDelayQueue(q *management.Queue, delay delayQueue) {
 	}
 	if delay.hasRetries() {
 		totals.Retrying += q.Messages
+		v.delayQueues[delay.source] = append(v.delayQueues[delay.source], q.Name)
 	}
 }
 
@@ -139,6 +146,7 @@ func (v *brokerView) fillInNumbers(q *incident.Queue) {
 	if listed == nil {
 		return
 	}
+	q.DelayQueues = v.delayQueues[q.Queue]
 	if listed.State != "running" && listed.State != "idle" {
 		return
 	}

@@ -30,6 +30,9 @@ type Queue struct {
 	HeldFailed *queues.FailedCount
 	Hold       HoldDetail // from the same count as HeldFailed
 
+	// DelayQueues are those in which its retries wait, if the broker lists its queues.
+	DelayQueues []string
+
 	// HidesInPlace says that its consumers keep an order, and that the broker does not count the messages that they have.
 	HidesInPlace bool
 

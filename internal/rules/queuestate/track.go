@@ -49,6 +49,7 @@ type Track struct {
 	KeepsDeadLetters bool `json:",omitempty"`
 
 	// These are copied from the polls too.
+	DelayQueues    []string                `json:",omitempty"`
 	HasOtherGroups bool                    `json:",omitempty"` // other consumer groups read the same topic
 	Unrouted       string                  `json:",omitempty"` // a warning that its retries could not return to it
 	Findings       []incident.ShortFinding `json:",omitempty"` // the faults that a scan of the broker has found

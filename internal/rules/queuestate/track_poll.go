@@ -106,6 +106,7 @@ func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
 	t.Ignored = seen.Ignored
 	t.KeepsDeadLetters = seen.KeepsDeadLetters
 	t.HasOtherGroups = seen.HasOtherGroups
+	t.DelayQueues = seen.DelayQueues
 	t.Unrouted = seen.Unrouted
 	t.Findings = seen.Findings
 	t.MayHoldDelayedTasks = seen.MayHoldDelayedTasks

@@ -14,9 +14,10 @@ import (
 type QueueRules = queues.Rules
 
 // RiskOptions adjust the check that an operation makes before it publishes each copy of a message. The check refuses a
-// message if its copy would miss its queue, expire, stay unread, push out another message, overwrite a newer value or
-// run after later records of its Kafka key. It only reports other risks. Its facts come from optional methods of the
-// driver, so pass the driver itself to the operation, or a type that embeds it.
+// message if its copy would miss its queue, expire, stay unread, push out another message, overwrite a newer value, run
+// after later records of its Kafka key, or skip a transform of its Pub/Sub subscription. It only reports other risks.
+// Its facts come from optional methods of the driver, so pass the driver itself to the operation, or a type that
+// embeds it.
 type RiskOptions struct {
 	// Accept has the codes of risks that should not refuse a message, such as "expiry".
 	Accept []string
@@ -34,7 +35,7 @@ type RiskOptions struct {
 }
 
 // provenLosses are the risks for which this package refuses a message. Holdfast's commands refuse for more risks.
-var provenLosses = []queues.Code{queues.Overflow, queues.Expiry, queues.Superseded, queues.Unread, queues.Unreachable}
+var provenLosses = []queues.Code{queues.Overflow, queues.Expiry, queues.Superseded, queues.Unread, queues.Unreachable, queues.Untransformed}
 
 // addCheck returns a veto that first asks the caller's own veto, which may be nil, and then checks the risks of each
 // message that this has allowed. move has the facts that are the same for all messages.

@@ -115,7 +115,7 @@ func (v *survey) inspectDeadLetters(ctx context.Context, s *broker.SourceSurvey,
 	switch {
 	case err == nil:
 	case errors.Is(err, iterator.Done): // the list of its subscriptions is empty
-		s.DeadErr = fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w; make one: gcloud pubsub subscriptions create NAME --topic %s", topic, broker.ErrUnrouted, topic)
+		s.DeadErr = fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w; make one: gcloud pubsub subscriptions create NAME --topic %s --expiration-period never", topic, broker.ErrUnrouted, topic)
 	case statusCode(err) == codes.NotFound:
 		s.DeadErr = fmt.Errorf("gcppubsub: topic %s does not exist, and Pub/Sub cannot move anything there: %w", topic, broker.ErrMissing)
 	default:

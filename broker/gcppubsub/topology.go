@@ -55,7 +55,7 @@ func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error)
 			"grant pubsub.subscriptions.get (GetSubscription answered PermissionDenied)", s.queue)
 		return info, nil
 	case errors.Is(err, broker.ErrMissing):
-		return info, fmt.Errorf("%w; declare it, or ask its owner to create it: gcloud pubsub subscriptions create %s --topic TOPIC", err, s.queue)
+		return info, fmt.Errorf("%w; declare it, or ask its owner to create it: gcloud pubsub subscriptions create %s --topic TOPIC --expiration-period never", err, s.queue)
 	case err != nil:
 		return info, err
 	}
@@ -146,7 +146,7 @@ func (c *conn) checkDeadLetters(ctx context.Context, f *sourceInfo) {
 		f.warn("the dead-letter topic %s of subscription %s does not exist: Pub/Sub cannot move anything there", topic, f.queue)
 	case errors.Is(err, iterator.Done):
 		f.warn("the dead-letter topic %s has no subscription, so Pub/Sub drops what it moves there after %d deliveries; "+
-			"make one: gcloud pubsub subscriptions create NAME --topic %s", topic, f.policy.GetMaxDeliveryAttempts(), topic)
+			"make one: gcloud pubsub subscriptions create NAME --topic %s --expiration-period never", topic, f.policy.GetMaxDeliveryAttempts(), topic)
 	}
 }
 

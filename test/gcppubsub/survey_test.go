@@ -93,7 +93,8 @@ func TestSurvey_follows_the_dead_letter_policy(t *testing.T) {
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("hole"), MaxDeliveryAttempts: 50}
 	})
 	v, seen := s.survey(t, queue)
-	if !errors.Is(seen.DeadErr, broker.ErrUnrouted) || !strings.Contains(seen.DeadErr.Error(), "gcloud pubsub subscriptions create") {
+	if !errors.Is(seen.DeadErr, broker.ErrUnrouted) || !strings.Contains(seen.DeadErr.Error(), "gcloud pubsub subscriptions create") ||
+		!strings.Contains(seen.DeadErr.Error(), "--expiration-period never") {
 		t.Errorf("the survey is %+v", seen)
 	}
 	wantFindings(t, v, "HF122")

@@ -257,6 +257,9 @@ func (c *checker) checkReplayedMessage() {
 	if msg.StuckCounter != "" {
 		c.addMessageRisk(StuckCounter, Refuse, msg.StuckCounter)
 	}
+	if msg.Untransformed {
+		c.addMessageRisk(Untransformed, Refuse)
+	}
 	if msg.Republisher != "" {
 		c.addMessageRisk(RetryPermission, Note, msg.Republisher)
 	}

@@ -72,6 +72,10 @@ type Message struct {
 	// if it fails again.
 	StuckCounter string
 
+	// Untransformed says that it has not passed the transforms of its target, a Pub/Sub subscription, and that its copy
+	// would not either.
+	Untransformed bool
+
 	// Dropped names the properties that a copy would lack.
 	//
 	// Some libraries wrap a dead letter in a document of their own, and a replay sends only the payload. LeftInWrapper

@@ -53,6 +53,7 @@ func TestCheck(t *testing.T) {
 		"superseded":              {replay(Message{Superseded: true}), Target{}, Superseded, Refuse},
 		"redriven":                {replay(Message{RedrivenBy: "job"}), Target{}, Redriven, Refuse},
 		"dropped_property":        {replay(Message{Dropped: []string{"subject"}}), Target{}, DroppedProperty, Refuse},
+		"untransformed":           {replay(Message{Untransformed: true}), Target{}, Untransformed, Refuse},
 		"stuck_counter":           {replay(Message{StuckCounter: "Symfony"}), Target{}, StuckCounter, Refuse},
 		"live_work":               {Move{Kind: Discard, Message: Message{Unrecorded: true}}, Target{}, LiveWork, Refuse},
 	} {

@@ -48,6 +48,7 @@ const (
 	Duplicate       Code = "duplicate"
 	DroppedProperty Code = "dropped-property"
 	StuckCounter    Code = "stuck-counter"
+	Untransformed   Code = "untransformed"
 	ReadByOthers    Code = "read-by-others"
 	MissingCopy     Code = "missing-copy"
 	WrapperFields   Code = "wrapper-fields"
@@ -62,14 +63,14 @@ const (
 
 // acceptableCodes lists the refusals that a person can override, as with the flag --accept-risk.
 func acceptableCodes() []Code {
-	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
+	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter, Untransformed}
 }
 
 // AcceptableOfMessage lists the [acceptableCodes] risks that refuse single messages, while the rest of the move goes on. The
 // console's form shows a box for each, but only for dead letters. If a message that Holdfast has parked can have the
 // risk too, also add it to draftPage.MessageRisks there.
 func AcceptableOfMessage() []Code {
-	return []Code{Overflow, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
+	return []Code{Overflow, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter, Untransformed}
 }
 
 // Acceptable reports whether a person can accept the risk.

@@ -53,7 +53,11 @@ var wordings = map[Code]struct{ what, remedy string }{
 	Duplicate:       {"its copy in {queue} {detail}", "discard this one once that is processed"},
 	DroppedProperty: {"its copy would lack {names}", "send it again with its own client"},
 	StuckCounter:    {"its count of retries cannot be reset, so {names} would drop a copy that fails again", "export it first"},
-	OtherCopies:     {"dead letters of {queue} also go to {names}: replay only one copy of each", ""},
+	Untransformed: {
+		"its copy would skip the transforms of subscription {queue}, so the handler would get whatever they change or remove",
+		"check that the handler may see it as it is, or publish it to the topic again",
+	},
+	OtherCopies: {"dead letters of {queue} also go to {names}: replay only one copy of each", ""},
 	RetryPermission: {"the user of {names} needs write on the exchange <namespace>.replay.{queue}. " +
 		"Without it, a copy that fails is lost at its first retry, and nobody is told", ""},
 	LittleRoom:      {"the broker may refuse some copies, because {queue} takes no more than {detail}. Their originals then stay", ""},

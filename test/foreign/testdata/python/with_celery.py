@@ -1,6 +1,8 @@
 import os
 
 from celery import Celery
+from celery.exceptions import TimeLimitExceeded
+from celery.worker.request import Request
 
 import bank
 
@@ -12,6 +14,16 @@ app.conf.update(
     task_acks_late=True,
     task_acks_on_failure_or_timeout=False,
 )
+
+
+class RejectOnTimeout(Request):
+    def on_failure(self, exc_info, *args, **kwargs):
+        if issubclass(exc_info.type, TimeLimitExceeded):
+            self.reject(requeue=False)
+        return super().on_failure(exc_info, *args, **kwargs)
+
+
+app.Task.Request = RejectOnTimeout
 
 
 @app.task(name="charge", autoretry_for=(ValueError,), max_retries=2, default_retry_delay=0)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -45,7 +46,9 @@ var deadLetterChecks = []Check{
 	},
 	{
 		ID: "HF009", Title: "queue that is deleted with its messages when nobody uses it", Needs: SourceRabbitMQ, Runbook: deadLetterRunbook,
-		Find: inEachVHost(findExpiringQueues),
+		Find: inEachVHost(func(f *Facts, v *vhost) []Finding {
+			return append(findExpiringQueues(f, v), findAutoDeleteQueues(v)...)
+		}),
 	},
 	{
 		ID: "HF010", Title: "alternate exchange that does not exist", Needs: SourceRabbitMQ, Runbook: bindingRunbook,
@@ -252,6 +255,39 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 			Notice:   "a client that comes back too late has missed something",
 			Remedy:   []string{"Nothing, if these are replies or devices that may miss messages. Otherwise declare them without x-expires."},
 		})
+	}
+	return found
+}
+
+// findAutoDeleteQueues finds queues that end with their last consumer, or with their connection. That is usual for the
+// queue of a single client, so such a queue gets only a remark, and only while messages wait in it.
+func findAutoDeleteQueues(v *vhost) (found []Finding) {
+	for _, q := range v.queues {
+		endsWithClient := q.Delete || q.Exclusive
+		isForOneClient := q.Exclusive || topology.ServerNamed(q.Name) || queuerole.SuggestsOneClient(q.Name) || v.roles[q.Name] == RoleReply
+		isMeantToLast := q.Durable && !isForOneClient
+		if !endsWithClient || v.isHoldfastQueue(q.Name) || !isMeantToLast && q.Ready <= 0 {
+			continue
+		}
+		setting, when := "auto-delete", "its last consumer leaves"
+		if q.Exclusive {
+			setting, when = "exclusive", "its client's connection closes"
+		}
+		finding := Finding{
+			Severity: Warning, Subject: v.subject("queue", q.Name),
+			Summary:  "RabbitMQ deletes this queue with its messages when " + when,
+			Evidence: []string{"it is " + setting},
+			Notice:   "after a crash or a deploy of its service, everything that waited for it is gone",
+			Remedy:   []string{"Declare the queue as durable, and not " + setting + ". Let the old one run empty first."},
+		}
+		if q.Ready > 0 {
+			finding.Evidence[0] += "; " + countWaiting(q.Ready, "message")
+		}
+		if !isMeantToLast {
+			finding.Severity = Info
+			finding.Limits = "that does no harm if its client may miss messages, as with replies or live updates"
+		}
+		found = append(found, finding)
 	}
 	return found
 }

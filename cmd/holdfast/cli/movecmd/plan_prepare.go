@@ -74,28 +74,32 @@ func preparePlan(ctx context.Context, session *queuesession.Session, request pla
 	if !search.hasMatches() && !namesQueues { // The search of all queues goes on at the broker.
 		return nil, nil
 	}
+	return search.planOfMatches(ctx, hasUnconfirmed)
+}
 
-	search.request.selector.TakeInexactNotices().Print(session.Runtime)
-	filter, advice := search.findFilter(ctx)
-	search.decideOnHeld(ctx, filter != "" && !search.isByNumbers()).Print(session.Runtime)
+// planOfMatches decides what becomes of the messages that the search has found.
+func (s *storeSearch) planOfMatches(ctx context.Context, hasUnconfirmed bool) (*preparedPlan, error) {
+	s.request.selector.TakeInexactNotices().Print(s.Runtime)
+	filter, advice := s.findFilter(ctx)
+	s.decideOnHeld(ctx, filter != "" && !s.isByNumbers()).Print(s.Runtime)
 	facts := planFacts{
-		hasMatches:     search.hasMatches(),
+		hasMatches:     s.hasMatches(),
 		hasFilter:      filter != "",
 		advice:         advice,
-		canRun:         request.satisfiesAuditLog(session.Runtime),
-		leftOnBroker:   describeLeftOnBroker(ctx, session, search.onBroker),
-		maySendRest:    search.restFacts().maySend(),
+		canRun:         s.request.satisfiesAuditLog(s.Runtime),
+		leftOnBroker:   describeLeftOnBroker(ctx, s.Session, s.onBroker),
+		maySendRest:    s.restFacts().maySend(),
 		hasUnconfirmed: hasUnconfirmed,
 	}
-	if filter != "" && session.Broker.StoredMayBeFromOtherBroker {
+	if filter != "" && s.Broker.StoredMayBeFromOtherBroker {
 		facts.canRun = false
-		facts.advice = "the stored messages may be another broker's. If you mean them: " + request.storeCommand(session.Broker.Store, filter)
+		facts.advice = "the stored messages may be another broker's. If you mean them: " + s.request.storeCommand(s.Broker.Store, filter)
 	}
 	decision := decidePlan(facts)
 	if decision.action == refusePlan {
 		return nil, cmdutil.Incomplete(decision.refusal)
 	}
-	return &preparedPlan{request: search.request, store: session.Broker.Store, filter: filter, decision: decision}, nil
+	return &preparedPlan{request: s.request, store: s.Broker.Store, filter: filter, decision: decision}, nil
 }
 
 // filterForConsole returns the filter with which a console exports the stored messages of the named queues. It returns

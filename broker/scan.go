@@ -115,6 +115,10 @@ type Depth struct {
 	// Blocked is how many more messages wait behind a producer's open transaction. A scan cannot read them yet.
 	Blocked int
 
+	// Work is how many of the Messages in a queue for retries wait for no retry, such as those that were published to
+	// their source's name. The depth of that source has them too.
+	Work int
+
 	// Approximate says that Messages may be too low or too high, even if it is 0. Only a scan
 	// without a limit finds out.
 	Approximate bool

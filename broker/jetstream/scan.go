@@ -60,17 +60,18 @@ func (b *Broker) sourceDepth(ctx context.Context, c *conn, s source) (broker.Dep
 	return depth, nil
 }
 
-// countSource returns the backlog and the number of consumers of a source. The backlog includes the retries that are
-// due, which back, Holdfast's consumer for them, has yet to deliver. back may be nil.
+// countSource returns the backlog and the number of consumers of a source. The backlog includes what back, Holdfast's
+// own consumer, has yet to deliver: due retries, and work that was published to the queue's name. back may be nil.
 func countSource(info, back *jetstream.ConsumerInfo) (messages, consumers int) {
-	messages = int(info.NumPending)
+	messages, unsettled := int(info.NumPending), info.NumAckPending
 	if back != nil {
 		messages += int(back.NumPending)
+		unsettled += back.NumAckPending
 	}
 	if info.PushBound { // a push consumer with a subscriber
 		return messages, 1
 	}
-	busyConsumers := min(info.NumAckPending, 1) // they do not pull, so the server shows only that there is one
+	busyConsumers := min(unsettled, 1) // they do not pull, so the server shows only that there is one
 	return messages, max(info.NumWaiting, busyConsumers)
 }
 

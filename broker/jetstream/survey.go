@@ -191,11 +191,7 @@ func inspectConsumer(report *broker.SourceSurvey, info *jetstream.ConsumerInfo) 
 	if isPull := cfg.DeliverSubject == ""; isPull {
 		report.WaitingPulls = new(info.NumWaiting)
 	}
-	// The server does not count clients, so only the lack of any sign of one shows that there is none. The signs are an
-	// open pull request, an unacknowledged message, a push subscriber, and a recent delivery or ack.
-	hasClient := info.NumWaiting > 0 || info.NumAckPending > 0 || info.PushBound
-	isQuiet := isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp)
-	if !hasClient && isQuiet {
+	if !showsClient(info) {
 		report.Consumers = 0
 	}
 	switch {
@@ -204,6 +200,14 @@ func inspectConsumer(report *broker.SourceSurvey, info *jetstream.ConsumerInfo) 
 	case blockedByUnacked(info, report.Oldest):
 		report.Stopped = fmt.Sprintf("at its limit of %d messages that are handed out and not acknowledged, and none of them moves", cfg.MaxAckPending)
 	}
+}
+
+// showsClient looks for a sign of a client: an open pull request, an unacknowledged message, a push subscriber, or a
+// recent delivery or ack. The server does not count clients, so only the lack of any sign shows that there is none.
+func showsClient(info *jetstream.ConsumerInfo) bool {
+	hasClient := info.NumWaiting > 0 || info.NumAckPending > 0 || info.PushBound
+	isQuiet := isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp)
+	return hasClient || !isQuiet
 }
 
 // findAheadOfStream detects a stream that has started its sequence again, as after damage to its store. The consumer
@@ -277,8 +281,8 @@ func fullStream(state jetstream.StreamState, cfg jetstream.StreamConfig) string 
 	return ""
 }
 
-// inspectClient finds out whether Holdfast reads the consumer. It adds to the counts the retries that are due, which
-// Holdfast's own "back" consumer delivers.
+// inspectClient finds out whether Holdfast reads the consumer. It adds to the counts what Holdfast's own "back"
+// consumer delivers: the retries that are due, and work that was published to the queue's name.
 func (v *survey) inspectClient(ctx context.Context, report *broker.SourceSurvey, info *jetstream.ConsumerInfo) error {
 	client, back, err := v.broker.recordedClient(ctx, v.conn, info)
 	// recordedClient goes by the traces that Holdfast has left, which remain if a service returns to another client. If
@@ -299,6 +303,9 @@ func (v *survey) inspectClient(ctx context.Context, report *broker.SourceSurvey,
 	}
 	report.Ready += int(back.NumPending)
 	report.Unsettled += back.NumAckPending
+	if showsClient(back) { // a session that is busy with these leaves no trace on the source
+		report.Consumers = -1
+	}
 	if info.PushBound || info.NumWaiting > 0 { // some client can use it
 		return nil
 	}

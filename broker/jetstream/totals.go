@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -38,7 +39,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	deliveries := int64(info.Delivered.Consumer)
 	totals = optional.Totals{
 		Finished: optional.Counted(deliveries - int64(info.NumAckPending)), Repeats: deliveries - int64(info.Delivered.Stream),
-		Unsettled: int64(info.NumAckPending), FirstAttempts: true,
+		Unsettled: int64(info.NumAckPending), FirstAttempts: true, Back: optional.BackTotals{Finished: optional.Counted(0)},
 	}
 	// back is Holdfast's own consumer for those copies. It is nil if Holdfast has never used this queue.
 	client, back, err := b.recordedClient(ctx, c, info)
@@ -54,16 +55,50 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	}
 	totals.KeepsOrder = keepsOrder(back.Config)
 	totals.Unsettled += int64(back.NumAckPending)
-	totals.DelayedOrHeld = int64(back.NumPending) + int64(back.NumAckPending)
-	// Add the copies that are not due yet: retries, and held ones.
-	for _, waitQueue := range []string{b.RetryPlace(queue, 0), b.HoldPlace(queue)} {
-		depth, err := b.Depth(ctx, waitQueue)
-		if err != nil {
-			return totals, err
-		}
-		totals.DelayedOrHeld += int64(depth.Messages)
+	err = b.addCopies(ctx, c, &totals, ref.source, back)
+	return totals, err
+}
+
+// addCopies adds the copies that wait for a retry or in a hold, and the counters of the back consumer. What that
+// consumer has yet to deliver is backlog, like the source's messages: much of it may never have failed.
+func (b *Broker) addCopies(ctx context.Context, c *conn, totals *optional.Totals, s source, back *jetstream.ConsumerInfo) error {
+	work, err := c.stream(ctx, b.names.workStream())
+	if err != nil {
+		return err
 	}
-	return totals, nil
+	waiting, err := c.subjectCounts(ctx, work, b.names.wait(s, "*", "*"))
+	if err != nil {
+		return err
+	}
+	var failed []uint64 // the sequences of the back consumer's messages of which a copy waits
+	for subject, messages := range waiting {
+		if isPartSubject(subject) {
+			continue
+		}
+		totals.DelayedOrHeld += int64(messages)
+		if sequence, fromBack := backSequenceOf(subject); fromBack {
+			failed = append(failed, sequence)
+		}
+	}
+	slices.Sort(failed)
+	totals.Back = optional.BackTotals{
+		Finished: optional.Counted(int64(back.Delivered.Consumer) - int64(back.NumAckPending)),
+		AckFloor: back.AckFloor.Stream,
+		FailedAfter: func(ackFloor uint64) int64 {
+			earlier, _ := slices.BinarySearch(failed, ackFloor+1)
+			return int64(len(failed) - earlier + back.NumRedelivered) // those have failed without a copy, as in a crash
+		},
+	}
+	return nil
+}
+
+// backSequenceOf reads the subject of a waiting copy, which ends in the [delivery.id] of the message that has failed.
+// It returns that message's sequence, if the back consumer had delivered it.
+func backSequenceOf(subject string) (sequence uint64, fromBack bool) {
+	id, fromBack := strings.CutPrefix(subject[strings.LastIndexByte(subject, '.')+1:], "b")
+	digits, _, _ := strings.Cut(id, "-")
+	sequence, err := strconv.ParseUint(digits, 10, 64)
+	return sequence, fromBack && err == nil
 }
 
 // In a consumer's info, a message that has reached MaxDeliver or was terminated looks like an acknowledged one. So to

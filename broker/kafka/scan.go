@@ -58,6 +58,8 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		if !d.Detour && !q.group.isMultiTopic() {
 			d.Fanout = b.cluster.readers.fanout(ctx, q.group.source, q.replay) // who else would get them
 		}
+	case q.willRun:
+		d.Work, err = b.logs.countDue(ctx, q.logs)
 	case b.names.kindOf(queue) == appTopic:
 		d.Blind = true    // a topic has no count of consumers
 		d.Retained = true // consumed records stay, so the count is no backlog

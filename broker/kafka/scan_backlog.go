@@ -32,6 +32,7 @@ type backlog struct {
 	inPlace []waitingInPlace // of a hold or a retry topic: the records that count as copies there
 
 	abandoned bool // queue is the name of a retry topic that no member of its group reads
+	willRun   bool // queue is the name of a retry topic, and its group has not changed to another client
 
 	// For TOPIC/GROUP only:
 	group         *sourceInfo // its topics and commits
@@ -40,6 +41,7 @@ type backlog struct {
 	unsettled     int              // delivered to the members, and so not waiting
 	failedInPlace []waitingInPlace // held or retrying, and so not waiting
 	hasRetryTopic bool
+	delayed       []int32     // the partitions of the retry topic whose copies wait for their delay
 	unread        string      // for people: why the members would not get retries and replays, or ""
 	noRetryReader bool        // no member reads the retry topic
 	replay        replayRoute // how replays reach a group that uses another client
@@ -127,6 +129,8 @@ func (b *Broker) addDueCopies(ctx context.Context, q *backlog) error {
 		}
 		if due {
 			q.logs = append(q.logs, p)
+		} else if p.countOffsets() > 0 {
+			q.delayed = append(q.delayed, p.partition)
 		}
 	}
 	return nil
@@ -163,6 +167,20 @@ func (l logReader) hasDueCopies(ctx context.Context, p *partitionLog) (due bool,
 		return false // stop after the first
 	})
 	return due, err
+}
+
+// countDue counts the records of a retry topic that may run now, and so belong to their group's backlog.
+func (l logReader) countDue(ctx context.Context, retries []*partitionLog) (n int, err error) {
+	for _, p := range retries {
+		due, err := l.hasDueCopies(ctx, p)
+		if err != nil {
+			return 0, err
+		}
+		if due {
+			n += int(p.countOffsets())
+		}
+	}
+	return n, nil
 }
 
 // isMissingOrDenied reports whether a topic is missing for this user. Without a grant, Kafka does not say whether it exists.

@@ -549,6 +549,7 @@ func (b *Broker) retryBacklog(ctx context.Context, topic string, logs []*partiti
 	}
 	// This backlog only serves to add what the group's commits have settled to each p.gone.
 	settled := backlog{group: &sourceInfo{source: src, commits: commits}, noRetryReader: q.abandoned}
+	q.willRun = !q.abandoned || len(members) == 0
 	for _, p := range logs {
 		settled.applyLedger(p)
 	}

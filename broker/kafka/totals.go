@@ -38,7 +38,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	if err := b.addPartitions(ctx, &totals, q); err != nil || !q.hasRetryTopic {
 		return totals, err
 	}
-	err = b.addCopies(ctx, &totals, q.group, own)
+	err = b.addCopies(ctx, &totals, q.backlog, own)
 	return totals, err
 }
 
@@ -103,9 +103,12 @@ func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) optional.
 	return out
 }
 
-// addCopies counts the copies that were ever written to the topics own, and those that still wait. It leaves out the
-// partition for replays.
-func (b *Broker) addCopies(ctx context.Context, totals *optional.Totals, group *sourceInfo, own []string) error {
+// addCopies counts the copies of failed records that were ever written to the topics own, and those that still wait for
+// their time. It leaves out replays, and work that was published to the queue's name.
+//
+// Members forward those, and due retries, within the retry topic. That settles one record and writes another, which
+// is neither a success nor a failure.
+func (b *Broker) addCopies(ctx context.Context, totals *optional.Totals, q *backlog, own []string) error {
 	for _, topic := range own {
 		logs, err := b.logs.list(ctx, topic)
 		if err != nil && !isMissingOrDenied(err) {
@@ -115,17 +118,40 @@ func (b *Broker) addCopies(ctx context.Context, totals *optional.Totals, group *
 			if p.kind != holdTopic && p.partition == replayPartition {
 				continue
 			}
-			unread := offsetRange{max(group.ledger(topic, p.partition).next, p.from), p.to}
+			unread := offsetRange{max(q.group.ledger(topic, p.partition).next, p.from), p.to}
 			if p.kind == holdTopic && unread.from < unread.to { // a held copy keeps the group from the notes after it
 				if err := b.removals.loadTombstones(ctx, p); err != nil && !isMissingOrDenied(err) {
 					return err
 				}
 			}
 			waiting := p.gone.missing(unread)
-			totals.Copies += p.to
-			totals.DelayedOrHeld += waiting
-			totals.Finished = optional.Counted(totals.Finished.Or(0) + max(unread.to-unread.from, 0) - waiting)
+			finished := max(unread.to-unread.from, 0) - waiting
+			isForwarded := q.group.getsForwardedCopies(p, len(logs))
+			if isForwarded {
+				finished -= p.to
+			} else {
+				totals.Copies += p.to
+			}
+			if !isForwarded || slices.Contains(q.delayed, p.partition) {
+				totals.DelayedOrHeld += waiting
+			}
+			totals.Finished = optional.Counted(totals.Finished.Or(0) + finished)
 		}
 	}
 	return nil
+}
+
+// getsForwardedCopies reports whether p is one of the last partitions of a retry topic, which [retryLayout] has for due
+// copies. If the source has grown and the retry topic has not, it may take a delay's partition for one. Those failures
+// are then not counted, but do not pass for successes either.
+func (s *sourceInfo) getsForwardedCopies(p *partitionLog, partitions int) bool {
+	widest := 0
+	if s.isMultiTopic() {
+		widest = 2 // its topics may have different owners, even if each has one partition
+	}
+	for _, topic := range s.topics {
+		widest = max(widest, len(topic.partitions))
+	}
+	layout := retryLayout{partitions: partitions, delays: partitions - retryPartitions(0, widest)}
+	return p.kind == retryTopic && layout.delays >= 0 && layout.isDue(p.partition)
 }

@@ -52,14 +52,26 @@ type Totals struct {
 	Consumers  Count       `json:"-"`
 	Partitions []Partition `json:"-"`
 
-	// FirstAttempts says that Finished leaves out retries, which are copies of their messages.
-	FirstAttempts bool `json:",omitempty"`
+	// FirstAttempts says that Finished leaves out retries, which are copies of their messages. Back then counts them.
+	FirstAttempts bool       `json:",omitempty"`
+	Back          BackTotals `json:",omitzero"`
 
 	// Recent counts the failures that a broker announces without counting them. It may be nil.
 	Recent func(within time.Duration) (repeated, abandoned int64) `json:"-"`
 
 	// Warning says which failures cannot be seen.
 	Warning string `json:",omitempty"`
+}
+
+// BackTotals are the counters of a second consumer of a source. It delivers the retries that are due, but also replays,
+// and work that was published to the queue's name. The broker cannot tell those apart.
+type BackTotals struct {
+	Finished Count  `json:",omitzero"`
+	AckFloor uint64 `json:",omitempty"` // the position up to which all are acknowledged
+
+	// FailedAfter counts the messages beyond an earlier AckFloor that have failed, and wait for another attempt. It may
+	// be nil.
+	FailedAfter func(ackFloor uint64) int64 `json:"-"`
 }
 
 // Partition is a part of a source that can stand still by itself.

@@ -51,7 +51,7 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) QueueCount {
 	if err != nil {
 		return countForError(err)
 	}
-	count.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue // a depth lacks unacknowledged and expired messages
+	count.Messages = depth.Messages - depth.Work + q.UnackedBeyond(depth) + q.Overdue // a depth lacks unacknowledged and expired messages
 	count.Consumers = depth.Consumers
 	count.IsDoubtful = isDoubtful
 	return count

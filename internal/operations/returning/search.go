@@ -260,6 +260,9 @@ func (s *search) browse(ctx context.Context, source *Source, state, name string,
 	view.secrets = secretnames.Widen(ctx, s.secrets, source.Driver)
 	options := triage.ListOptions{Select: triage.Selection{Filter: s.messageFilter, ByTopic: true}, ScanLimit: maxRead, Window: triage.WindowOf(depth)}
 	outcome, err := triage.List(ctx, view, triage.Place{Queue: name}, options, func(m *broker.Stored) error {
+		if depth.Work > 0 && m.Capture == nil { // it was published to the source's name, and has not failed
+			return nil
+		}
 		s.add(Match{
 			State: state, Broker: source.Broker, Queue: source.Queue, Place: name,
 			ID: triage.Name(m), Error: broker.CutText(view.errorLine(), maxErrorBytes), FailedAt: triage.FailedAt(m),

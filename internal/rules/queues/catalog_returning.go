@@ -29,7 +29,7 @@ func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found [
 		switch {
 		case err == nil:
 			// A depth leaves out unacknowledged messages, and those that have expired but not yet moved on (Overdue).
-			q.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue
+			q.Messages = depth.Messages - depth.Work + q.UnackedBeyond(depth) + q.Overdue
 		case errors.Is(err, broker.ErrMissing):
 			continue
 		case !q.Counted: // the list has no number either

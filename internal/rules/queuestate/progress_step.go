@@ -1,6 +1,7 @@
 package queuestate
 
 import (
+	"math"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
@@ -29,6 +30,14 @@ const (
 	// maxOwed bounds the failures that a poll carries over ([baseline.Owed]). If consumers have copied more failed
 	// messages than that since the last poll, their number is the bound.
 	maxOwed = 32
+
+	// attemptsPerSeenFailure is how many attempts a failure stands for that a poll sees on JetStream's back consumer.
+	// It fits the default backoff, whose first two delays are shorter than the time between polls.
+	attemptsPerSeenFailure = 1.5
+
+	// maxAttemptsPerSeenFailure replaces it while the source delivers too. The back consumer then has mostly retries,
+	// and the source's acknowledgements show the successes, so the number can allow for any usual backoff.
+	maxAttemptsPerSeenFailure = 10
 
 	// rateWindow is how long a step counts towards the rates.
 	rateWindow = time.Minute
@@ -155,9 +164,8 @@ func (b *baseline) intervalTo(next *baseline) interval {
 		deadLetters:    newDeadLetters + b.EarlyDeadLetters,
 	}
 
-	// JetStream's counter leaves out the attempts of copies. Each copy that has stopped waiting stands for one.
 	if next.FirstAttempts {
-		seen.acknowledged += max(b.DelayedOrHeld-next.DelayedOrHeld, 0)
+		seen.acknowledged += b.backAcknowledgementsTo(next, seen)
 	}
 
 	// JetStream announces some failures without counting them. The counters may show the same ones, so do not add.
@@ -168,6 +176,30 @@ func (b *baseline) intervalTo(next *baseline) interval {
 		seen.abandoned = abandoned
 	}
 	return seen
+}
+
+// backAcknowledgementsTo returns how many acknowledgements of JetStream's back consumer count beside the source's.
+//
+// That consumer delivers both retries and work that was published to the queue's name. A retry that fails again only
+// replaces one waiting copy by another, so its acknowledgement would pass for a success, and must be left out. No
+// counter has those, and short delays begin and end between two polls. So each failure that a poll does see stands for
+// several acknowledgements. Without failures, all of them count.
+func (b *baseline) backAcknowledgementsTo(next *baseline, seen interval) int64 {
+	acknowledged := next.Back.Finished.Since(b.Back.Finished).Or(0)
+	failures := seen.deadLetters
+	if next.Back.FailedAfter != nil {
+		failures += next.Back.FailedAfter(b.Back.AckFloor)
+	}
+	attempts := attemptsPerSeenFailure
+	if seen.acknowledged > 0 {
+		attempts = maxAttemptsPerSeenFailure
+	}
+	done := max(acknowledged-int64(math.Ceil(attempts*float64(failures))), 0)
+
+	// The caller subtracts new failures from the acknowledgements, so add those that the source's do not explain.
+	firstFailures := max(growth(b.DelayedOrHeld, next.DelayedOrHeld)+seen.deadLetters-seen.acknowledged, 0)
+	stoppedWaiting := growth(next.DelayedOrHeld, b.DelayedOrHeld)
+	return min(max(done+firstFailures, stoppedWaiting), acknowledged)
 }
 
 // vanishedDeliveriesTo counts the deliveries between b and next that have vanished: nobody has acknowledged them, and

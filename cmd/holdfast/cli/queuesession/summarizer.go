@@ -96,9 +96,11 @@ func (s Summarizer) addSample(ctx context.Context, summary *Summary, q queues.Fa
 	}
 	read := sample{origins: Origins{}, sizes: map[string]int{}, examples: map[string]SummaryError{}}
 	outcome, err := triage.List(ctx, s.Driver, place, options, func(m *broker.Stored) error {
-		if count.IsDoubtful && LacksFailureRecord(m) {
+		switch {
+		case inspected.Work > 0 && m.Capture == nil: // It was published to the source's name, and has not failed.
+		case count.IsDoubtful && LacksFailureRecord(m):
 			count.Live++ // Only the queue's name suggests failures, so this may be ordinary work.
-		} else {
+		default:
 			read.add(m, summaryState(q, m), s.Runtime)
 		}
 		return nil

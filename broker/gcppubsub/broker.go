@@ -13,6 +13,8 @@ import (
 // Broker is Pub/Sub as one project sees it. Its connection is made when the first session (one consumer's attachment to
 // a subscription) needs it, and shared by all. It may be used from many goroutines at once.
 type Broker struct {
+	routes deadLetterRoutes // shared by the counts of many queues
+
 	conf  *Config // a pointer, because fmt may print the fields of a Broker without asking String
 	names names   // parses the names of queues, and builds those of the driver's own topics and subscriptions
 

@@ -13,14 +13,18 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 var (
 	_ broker.FailureQueueFinder = (*Broker)(nil)
+	_ optional.FailureSearcher  = (*Broker)(nil)
 	_ broker.QueueNamer         = (*Broker)(nil)
 )
 
@@ -69,7 +73,35 @@ func (b *Broker) checkQueueName(ctx context.Context, queue string) error {
 // FailureQueues implements [broker.FailureQueueFinder]. It finds the parked subscriptions of the project, and the
 // subscriptions of its dead-letter topics: those of source, or all if source is empty. It leaves out subscriptions that
 // push or export their messages, since they cannot be pulled.
-func (b *Broker) FailureQueues(ctx context.Context, source string) (found []broker.FailureQueue, err error) {
+func (b *Broker) FailureQueues(ctx context.Context, source string) ([]broker.FailureQueue, error) {
+	return b.NewFailureSearch().FailureQueues(ctx, source)
+}
+
+// NewFailureSearch implements [optional.FailureSearcher], for Holdfast's own commands.
+func (b *Broker) NewFailureSearch() broker.FailureQueueFinder { return &failureSearch{broker: b} }
+
+// failureSearch answers for many sources from one list of the project's subscriptions.
+type failureSearch struct {
+	broker *Broker
+	all    optional.Lookup[[]broker.FailureQueue]
+}
+
+func (s *failureSearch) FailureQueues(ctx context.Context, source string) (found []broker.FailureQueue, err error) {
+	all, err := s.all.Get(ctx, s.broker.listFailureQueues)
+	if err != nil {
+		return nil, err
+	}
+	source = s.broker.QueueName(ctx, source)
+	for _, q := range all {
+		if source == "" || slices.Contains(q.Sources, source) {
+			q.Sources = slices.Clone(q.Sources)
+			found = append(found, q)
+		}
+	}
+	return found, nil
+}
+
+func (b *Broker) listFailureQueues(ctx context.Context) (found []broker.FailureQueue, err error) {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return nil, err
@@ -78,7 +110,6 @@ func (b *Broker) FailureQueues(ctx context.Context, source string) (found []brok
 	if err != nil {
 		return nil, err
 	}
-	source = b.QueueName(ctx, source)
 	sources := map[string][]string{} // by dead-letter topic
 	exists := map[string]bool{}      // by full name
 	for _, sub := range all {
@@ -90,11 +121,7 @@ func (b *Broker) FailureQueues(ctx context.Context, source string) (found []brok
 	}
 	for _, sub := range all {
 		q := b.names.failureQueue(sub, sources[sub.GetTopic()], exists)
-		wanted := slices.Contains(q.Sources, source)
-		if source == "" {
-			wanted = q.Parked || len(q.Sources) > 0 // a parked subscription may have outlived its source
-		}
-		if isPull(sub) && wanted {
+		if isPull(sub) && (q.Parked || len(q.Sources) > 0) { // a parked subscription may have outlived its source
 			found = append(found, q)
 		}
 	}
@@ -133,18 +160,37 @@ func (c *conn) listSubscriptions(ctx context.Context, project string) (all []*pu
 	return all, nil
 }
 
+// routesLifetime is shorter than the time between two polls of holdfast serve.
+const routesLifetime = 10 * time.Second
+
+// deadLetterRoutes knows to which topics a project's dead-letter policies lead. Only a list of all subscriptions shows
+// that, so the counts of many queues share one. The zero value has no list yet.
+type deadLetterRoutes struct {
+	mu       sync.Mutex
+	listedAt time.Time
+	listed   map[string]bool // the subscriptions, by full name
+	isTarget map[string]bool // by topic
+}
+
 // isDeadLetterSubscription reports whether sub is known to keep the dead letters of a subscription in its project, and
 // has no dead-letter policy of its own. With one, Pub/Sub would count each pull as a delivery attempt, so that merely
 // looking at the messages could move them on.
-func (c *conn) isDeadLetterSubscription(ctx context.Context, sub *pubsubpb.Subscription) bool {
+func (r *deadLetterRoutes) isDeadLetterSubscription(ctx context.Context, c *conn, sub *pubsubpb.Subscription) bool {
 	if sub.GetDeadLetterPolicy() != nil {
 		return false
 	}
-	project, _, _ := strings.Cut(sub.GetName(), "/subscriptions/")
-	all, _ := c.listSubscriptions(ctx, project) // after an error, it is not known to be one
-	return slices.ContainsFunc(all, func(other *pubsubpb.Subscription) bool {
-		return other.GetDeadLetterPolicy().GetDeadLetterTopic() == sub.GetTopic()
-	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.listed[sub.GetName()] || time.Since(r.listedAt) > routesLifetime {
+		project, _, _ := strings.Cut(sub.GetName(), "/subscriptions/")
+		all, _ := c.listSubscriptions(ctx, project) // after an error, it is not known to be one
+		r.listedAt, r.listed, r.isTarget = time.Now(), map[string]bool{}, map[string]bool{}
+		for _, other := range all {
+			r.listed[other.GetName()] = true
+			r.isTarget[other.GetDeadLetterPolicy().GetDeadLetterTopic()] = true
+		}
+	}
+	return r.isTarget[sub.GetTopic()]
 }
 
 // deadLetterSource is the subscription from which Pub/Sub has dead-lettered a message. Pub/Sub names it in attributes

@@ -39,8 +39,13 @@ func (b *Broker) usesAnotherClient(ctx context.Context, c *conn, src source, sub
 // keepsFailures reports whether sub is known to keep failed messages. Then Holdfast's commands or its failure store
 // read it, together with its -back subscription.
 func (c *conn) keepsFailures(ctx context.Context, sub *pubsubpb.Subscription) bool {
+	return new(deadLetterRoutes).keepsFailures(ctx, c, sub)
+}
+
+// keepsFailures is [conn.keepsFailures] by a list that may be some seconds old.
+func (r *deadLetterRoutes) keepsFailures(ctx context.Context, c *conn, sub *pubsubpb.Subscription) bool {
 	drained, _ := c.isDrained(ctx, sub) // after an error, it is not known to be drained
-	return isPull(sub) && (drained || c.isDeadLetterSubscription(ctx, sub))
+	return isPull(sub) && (drained || r.isDeadLetterSubscription(ctx, c, sub))
 }
 
 // fanout tells an operator who else gets copies that go through the topic of sub. It is empty if nobody does.

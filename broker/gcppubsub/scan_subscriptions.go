@@ -149,7 +149,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	ownAndLimited := list[0].ours && facts.Limit.Known() // pulls would count towards its dead-letter policy
 	countByPulling := list[0].ours && !ownAndLimited
 	if !countByPulling && b.conf.Backlog == nil {
-		countByPulling = c.isDeadLetterSubscription(ctx, list[0].queue)
+		countByPulling = b.routes.isDeadLetterSubscription(ctx, c, list[0].queue)
 	}
 	for _, at := range list {
 		var part broker.Depth
@@ -202,7 +202,7 @@ func (b *Broker) describe(ctx context.Context, c *conn, src source, at scannedSu
 	if other {
 		// The exception is a subscription of failed messages: Holdfast's commands and its failure store read its -back
 		// too.
-		d.Detour = c.keepsFailures(ctx, at.queue)
+		d.Detour = b.routes.keepsFailures(ctx, c, at.queue)
 		d.Fanout = b.fanout(ctx, c, at.queue)
 	}
 	return d, err

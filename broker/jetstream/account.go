@@ -21,6 +21,8 @@ type accountIndex struct {
 	buckets   []*jetstream.StreamInfo              // the streams of key-value and object stores; listed with the others
 	consumers map[string][]*jetstream.ConsumerInfo // by stream
 
+	allListed bool // unlistedStreams has found that no stream is silent
+
 	resolving sync.Mutex
 }
 
@@ -74,7 +76,7 @@ func (x *accountIndex) userStreams(ctx context.Context) ([]*jetstream.StreamInfo
 // unlistedStreams returns an error for each stream that exists but does not answer. A cluster omits such a stream from
 // STREAM.LIST, but includes it in STREAM.NAMES. Call userStreams first.
 func (x *accountIndex) unlistedStreams(ctx context.Context) error {
-	if x.conn.nc.ConnectedClusterName() == "" { // no cluster
+	if x.conn.nc.ConnectedClusterName() == "" || x.allListed { // only a cluster omits streams
 		return nil
 	}
 	all, err := request(ctx, x.conn, "list the streams' names", "STREAM.NAMES", func(ctx context.Context) (all []string, err error) {
@@ -90,6 +92,7 @@ func (x *accountIndex) unlistedStreams(ctx context.Context) error {
 			err = errors.Join(err, failed)
 		}
 	}
+	x.allListed = err == nil
 	return err
 }
 
@@ -194,4 +197,23 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 		}
 	}
 	return queues, errors.Join(err, x.unlistedStreams(ctx))
+}
+
+// SourcesOf is [Broker.Sources] for one stream, and asks about no other. It returns none if there is no such stream.
+func (b *Broker) SourcesOf(ctx context.Context, name string) (queues []string, err error) {
+	c, err := b.connection(ctx)
+	if err != nil || !validName(name) {
+		return nil, err
+	}
+	stream, err := c.stream(ctx, name)
+	if err != nil || !b.names.isUserStream(stream.CachedInfo().Config) || stream.CachedInfo().State.Consumers == 0 {
+		return nil, ignoreMissing(err)
+	}
+	all, err := c.listConsumers(ctx, stream)
+	for _, info := range all {
+		if isDurable(info) {
+			queues = append(queues, sourceOf(info).String())
+		}
+	}
+	return queues, err
 }

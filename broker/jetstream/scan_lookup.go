@@ -7,12 +7,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
@@ -27,18 +29,59 @@ const maxSampled = 100
 // empty. Beside Holdfast's own queues it finds messages that have reached MaxDeliver, stored advisories and dead-letter
 // streams.
 func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.FailureQueue, error) {
-	c, err := b.connection(ctx)
+	return b.NewFailureSearch().FailureQueues(ctx, queue)
+}
+
+var _ optional.FailureSearcher = (*Broker)(nil)
+
+// NewFailureSearch implements [optional.FailureSearcher], for Holdfast's own commands.
+func (b *Broker) NewFailureSearch() broker.FailureQueueFinder { return &failureSearch{broker: b} }
+
+// failureSearch answers for many queues from one pass over the account. Any stream may have a queue's dead letters, so
+// each answer needs all of them.
+type failureSearch struct {
+	broker *Broker
+
+	mu        sync.Mutex // held for a whole lookup
+	account   *accountIndex
+	inspected map[string]deadLettersFound // by stream
+}
+
+// deadLettersFound is what a search has learnt about one of the users' streams.
+type deadLettersFound struct {
+	queue   string   // the dead-letter queue in it, or ""
+	sources []string // where its first dead letters have failed
+	partial bool     // it has more dead letters than those
+	err     error
+}
+
+// newFinder starts the lookup for one queue. The caller holds s.mu.
+func (s *failureSearch) newFinder(ctx context.Context, queue string) (*failureFinder, error) {
+	c, err := s.broker.connection(ctx)
 	if err != nil {
 		return nil, err
 	}
-	f := &failureFinder{accountIndex: b.newAccountIndex(c), wanted: queue}
+	if s.account == nil || s.account.conn != c {
+		s.account = s.broker.newAccountIndex(c)
+		s.inspected = map[string]deadLettersFound{}
+	}
+	return &failureFinder{accountIndex: s.account, inspected: s.inspected, wanted: queue}, nil
+}
+
+func (s *failureSearch) FailureQueues(ctx context.Context, queue string) ([]broker.FailureQueue, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, err := s.newFinder(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
 	f.appConsumers, err = f.serviceConsumers(ctx, queue) // it also lists the users' streams, into f.streams
 	errSilentStreams := f.unlistedStreams(ctx)           // names those that exist, but are missing from that list
 	err = errors.Join(err, errSilentStreams, f.addOwnQueues(ctx))
 	// Buckets (key-value and object stores) are not searched. For a wanted consumer of one, addBuckets adds a stand-in
 	// queue that reports itself as incomplete. A search of all queues leaves that warning to BlindSpots.
 	if queue != "" {
-		err = errors.Join(err, f.addBuckets(ctx, b))
+		err = errors.Join(err, f.addBuckets(ctx, s.broker))
 	}
 	isWanted := func(info *jetstream.ConsumerInfo) bool { return f.wants(sourceOf(info).String()) }
 	if queue != "" && !slices.ContainsFunc(f.appConsumers, isWanted) {
@@ -55,11 +98,12 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.Fail
 	return f.found, err
 }
 
-// failureFinder holds the state of one search.
+// failureFinder holds the state of one lookup in a [failureSearch].
 type failureFinder struct {
 	*accountIndex
-	wanted       string                    // the argument of FailureQueues
-	appConsumers []*jetstream.ConsumerInfo // the applications' consumers in which messages may have failed
+	inspected    map[string]deadLettersFound // shared with the other lookups
+	wanted       string                      // the argument of FailureQueues
+	appConsumers []*jetstream.ConsumerInfo   // the applications' consumers in which messages may have failed
 	found        []broker.FailureQueue
 }
 
@@ -70,6 +114,17 @@ func (f *failureFinder) wants(queue string) bool {
 		return true
 	}
 	return f.wanted == streamOf(queue) || streamOf(f.wanted) == queue
+}
+
+// sourcePattern matches at least the sources that f wants, with "*" for any stream or consumer.
+func (f *failureFinder) sourcePattern() source {
+	if s, err := parseSource(f.wanted); err == nil {
+		return s
+	}
+	if validName(f.wanted) {
+		return source{f.wanted, "*"}
+	}
+	return source{"*", "*"}
 }
 
 // addOwnQueues adds Holdfast's own queues. It finds them by the subjects in Holdfast's streams, because failed messages
@@ -87,8 +142,8 @@ func (f *failureFinder) addOwnQueues(ctx context.Context) error {
 		subjects = append(subjects, back.Config.FilterSubject)
 	}
 	filterByStream := map[string]string{
-		f.names.parkedStream(): f.names.parkedSubject(source{"*", "*"}),
-		f.names.workStream():   f.names.ns + ".wait.>", // retries and holds; ns is the namespace
+		f.names.parkedStream(): f.names.parkedSubject(f.sourcePattern()),
+		f.names.workStream():   f.names.wait(f.sourcePattern(), "*", "*"), // retries and holds
 	}
 	for name, filter := range filterByStream {
 		stream, failed := f.conn.stream(ctx, name)
@@ -130,11 +185,11 @@ func (n names) failureQueueOf(subject string) string {
 
 // addStream adds the dead-letter queue in a user's stream, if it has one that may concern the search.
 func (f *failureFinder) addStream(ctx context.Context, info *jetstream.StreamInfo) error {
-	name, err := f.deadLetterQueueIn(ctx, info)
-	if name == "" {
-		return err
+	dead := f.inspect(ctx, info)
+	if dead.queue == "" {
+		return dead.err
 	}
-	sources, partial, err := f.sampleSources(ctx, name)
+	name, sources := dead.queue, slices.Clone(dead.sources)
 	// A consumer is a source too if the stream keeps its advisories, although none may have come yet.
 	for _, consumer := range f.appConsumers {
 		s := sourceOf(consumer)
@@ -145,12 +200,27 @@ func (f *failureFinder) addStream(ctx context.Context, info *jetstream.StreamInf
 	isWholeStream := name == info.Config.Name
 	hasAppSubjects := slices.ContainsFunc(info.Config.Subjects, func(subject string) bool { return !isSystemSubject(subject) })
 	onlyAdvisories := isWholeStream && len(advisoryFilters(info.Config)) > 0 && !hasAppSubjects
-	mayHaveWanted := f.wanted == "" || partial || slices.ContainsFunc(sources, f.wants)
+	mayHaveWanted := f.wanted == "" || dead.partial || slices.ContainsFunc(sources, f.wants)
 	if mayHaveWanted || queuename.NamedAfter(name, streamOf(f.wanted)) { // as ORDERS_DLQ is after ORDERS
 		// ByName says that it is only a guess that the queue has failures. For advisories, that is certain.
 		f.found = append(f.found, broker.FailureQueue{Queue: name, Sources: slices.Compact(slices.Sorted(slices.Values(sources))), ByName: !onlyAdvisories})
 	}
-	return err
+	return dead.err
+}
+
+// inspect looks for dead letters in a user's stream, once in each search.
+func (f *failureFinder) inspect(ctx context.Context, info *jetstream.StreamInfo) deadLettersFound {
+	dead, known := f.inspected[info.Config.Name]
+	if known {
+		return dead
+	}
+	if dead.queue, dead.err = f.deadLetterQueueIn(ctx, info); dead.queue != "" {
+		dead.sources, dead.partial, dead.err = f.sampleSources(ctx, dead.queue)
+	}
+	if ctx.Err() == nil { // otherwise the error says nothing about the stream
+		f.inspected[info.Config.Name] = dead
+	}
+	return dead
 }
 
 // deadLetterQueueIn returns STREAM if all of it is for failures, STREAM.dlq if a part is, and otherwise "".
@@ -229,11 +299,17 @@ const longAckWait = time.Minute
 // empty. It maps each reason, a text for people, to the queues or streams that it concerns. With an error, it returns
 // what it has found.
 func (b *Broker) BlindSpots(ctx context.Context, queue string) (map[string][]string, error) {
-	c, err := b.connection(ctx)
+	return (&failureSearch{broker: b}).BlindSpots(ctx, queue)
+}
+
+func (s *failureSearch) BlindSpots(ctx context.Context, queue string) (map[string][]string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	finder, err := s.newFinder(ctx, queue)
 	if err != nil {
 		return nil, err
 	}
-	finder := &failureFinder{accountIndex: b.newAccountIndex(c), wanted: queue}
+	b := s.broker
 	// These are the consumers that an application may have failed in. The call also fills finder.streams and
 	// finder.buckets.
 	consumers, err := finder.serviceConsumers(ctx, queue)
@@ -243,7 +319,7 @@ func (b *Broker) BlindSpots(ctx context.Context, queue string) (map[string][]str
 		if len(reasons) == 0 {
 			continue
 		}
-		client, _, failed := b.recordedClient(ctx, c, info) // who reads the consumer, as far as the server's state shows
+		client, _, failed := b.recordedClient(ctx, finder.conn, info) // who reads the consumer, as far as the server's state shows
 		err = errors.Join(err, failed)
 		if client == clientHoldfast { // it keeps its failed messages in a queue of its own, which is listed
 			continue
@@ -308,7 +384,7 @@ func (f *failureFinder) addBuckets(ctx context.Context, b *Broker) error {
 // addUnreadCopies adds to found the consumers that no longer use Holdfast, and have left behind retries that only
 // Holdfast can read.
 func (f *failureFinder) addUnreadCopies(ctx context.Context, b *Broker, consumers []*jetstream.ConsumerInfo, found map[string][]string) error {
-	copies := b.newUnreadCopyFinder(ctx, f.conn)
+	copies := b.newUnreadCopyFinder(ctx, f.conn, f.sourcePattern())
 	if copies.err != nil {
 		return nil // FailureQueues reports that it cannot read the stream of the retries
 	}
@@ -357,7 +433,7 @@ type unreadCopyFinder struct {
 	err    error             // from reading the work stream
 }
 
-func (b *Broker) newUnreadCopyFinder(ctx context.Context, c *conn) *unreadCopyFinder {
+func (b *Broker) newUnreadCopyFinder(ctx context.Context, c *conn, pattern source) *unreadCopyFinder {
 	f := &unreadCopyFinder{broker: b, conn: c}
 	work, err := c.stream(ctx, b.names.workStream())
 	switch {
@@ -366,7 +442,7 @@ func (b *Broker) newUnreadCopyFinder(ctx context.Context, c *conn) *unreadCopyFi
 		f.err = err
 	default:
 		f.work = work
-		f.due, f.err = c.subjectCounts(ctx, work, b.names.backSubject(source{"*", "*"}))
+		f.due, f.err = c.subjectCounts(ctx, work, b.names.backSubject(pattern))
 	}
 	return f
 }

@@ -49,7 +49,7 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 		return broker.Survey{}, err
 	}
 	v := &survey{broker: b, conn: c, account: b.newAccountIndex(c), streams: map[string]streamLookup{}, writeTested: map[string]bool{}}
-	v.copies = b.newUnreadCopyFinder(ctx, c)
+	v.copies = b.newUnreadCopyFinder(ctx, c, source{"*", "*"})
 	v.result.Product = "NATS JetStream " + c.nc.ConnectedServerVersion()
 	v.reportServerProcess(optional.Unspecific) // if the server is embedded: a problem that shows without a symptom
 	v.inspectStorage(ctx)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
@@ -28,7 +29,32 @@ import (
 // names, such as orders-dlt. A name such as payment.failed counts only if the topic's first record tells of a failure.
 // An empty queue asks for all of them.
 func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.FailureQueue, error) {
-	topics, err := b.cluster.listTopics(ctx)
+	return b.NewFailureSearch().FailureQueues(ctx, queue)
+}
+
+var _ optional.FailureSearcher = (*Broker)(nil)
+
+// NewFailureSearch implements [optional.FailureSearcher], for Holdfast's own commands.
+func (b *Broker) NewFailureSearch() broker.FailureQueueFinder { return &failureSearch{broker: b} }
+
+// failureSearch answers for many queues from one list of the cluster's topics, and one of its groups.
+type failureSearch struct {
+	broker  *Broker
+	topics  optional.Lookup[kadm.TopicDetails]
+	sources optional.Lookup[[]string]
+}
+
+func (s *failureSearch) Sources(ctx context.Context) ([]string, error) {
+	return s.sources.Get(ctx, s.broker.Sources)
+}
+
+func (s *failureSearch) ListsReading(ctx context.Context, topic string) ([]string, error) {
+	return s.broker.ListsReading(ctx, topic)
+}
+
+func (s *failureSearch) FailureQueues(ctx context.Context, queue string) ([]broker.FailureQueue, error) {
+	b := s.broker
+	topics, err := s.topics.Get(ctx, b.cluster.listTopics)
 	if err != nil {
 		return nil, err
 	}

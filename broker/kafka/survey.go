@@ -57,8 +57,9 @@ func (b *Broker) examineQueues(ctx context.Context, names []string) (broker.Surv
 	surveys := make([]*queueSurvey, len(names))
 	slots := make(chan struct{}, surveyConcurrency)
 	var running sync.WaitGroup
+	search := &failureSearch{broker: b}
 	for i, queue := range names {
-		s := &queueSurvey{SourceSurvey: &all.Sources[i], broker: b}
+		s := &queueSurvey{SourceSurvey: &all.Sources[i], broker: b, search: search}
 		s.Queue = queue
 		surveys[i] = s
 		slots <- struct{}{}
@@ -82,6 +83,7 @@ func (b *Broker) examineQueues(ctx context.Context, names []string) (broker.Surv
 type queueSurvey struct {
 	*broker.SourceSurvey
 	broker   *Broker
+	search   *failureSearch // shared by the queues of one survey
 	group    *sourceInfo
 	backlog  *keyBacklog
 	ready    []*partitionLog // the partitions whose waiting records SourceSurvey.Ready counts
@@ -166,7 +168,7 @@ func (s *queueSurvey) mayRunWithoutMembers(ctx context.Context) bool {
 // findDeadLetters examines the dead-letter topics that other libraries keep for the queue, and notes the first in
 // s.Dead.
 func (s *queueSurvey) findDeadLetters(ctx context.Context) error {
-	topics, err := s.broker.cluster.listTopics(ctx)
+	topics, err := s.search.topics.Get(ctx, s.broker.cluster.listTopics)
 	for _, topic := range s.group.topicNames() {
 		found, findErr := s.broker.failureQueuesAmong(ctx, topics, source{topic, s.group.group}.String())
 		err = errors.Join(err, findErr)

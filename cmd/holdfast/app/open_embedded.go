@@ -201,21 +201,33 @@ func (b *embeddedBroker) fullName(ctx context.Context, queue string, d broker.De
 // findConsumer returns the full name of the consumer with a plain name, or "" if no stream has one. It fails if several
 // streams do.
 func (b *embeddedBroker) findConsumer(ctx context.Context, queue string) (string, error) {
-	if known, ok := b.fullNames.Load(queue); ok {
+	if known, ok := b.fullNames.Load(consumerName(queue)); ok {
 		return known.(string), nil
 	}
 	sources, err := b.Sources(ctx) // the full names of the consumers
 	for try := 0; try < maxOwnerChanges && errors.Is(err, broker.ErrUnreachable); try++ {
 		sources, err = b.Sources(ctx)
 	}
-	sources = slices.DeleteFunc(sources, func(source string) bool { return path.Base(source) != consumerName(queue) })
-	switch {
-	case err != nil, len(sources) == 0:
+	if err != nil {
 		return "", err
+	}
+	// The list takes requests for each stream, so keep all that it shows. Otherwise each name would need another.
+	byName := map[string][]string{}
+	for _, source := range sources {
+		byName[path.Base(source)] = append(byName[path.Base(source)], source)
+	}
+	for name, full := range byName {
+		if len(full) == 1 {
+			b.fullNames.LoadOrStore(name, full[0])
+		}
+	}
+	sources = byName[consumerName(queue)]
+	switch {
+	case len(sources) == 0:
+		return "", nil
 	case len(sources) > 1:
 		return "", fmt.Errorf("%w: several queues are called %s: name one of %s", broker.ErrConfig, queue, strings.Join(sources, ", "))
 	}
-	b.fullNames.Store(queue, sources[0])
 	return sources[0], nil
 }
 
@@ -276,8 +288,8 @@ func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
 	if full == "" {
 		return queue
 	}
-	sources, err := b.Sources(ctx)
-	isOtherConsumerOfStream := func(source string) bool { return source != full && path.Dir(source) == queue }
+	sources, err := b.SourcesOf(ctx, queue)
+	isOtherConsumerOfStream := func(source string) bool { return source != full }
 	if err != nil || slices.ContainsFunc(sources, isOtherConsumerOfStream) {
 		return queue
 	}

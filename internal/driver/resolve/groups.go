@@ -41,7 +41,12 @@ func (n Name) Choice() string {
 // queue means its own records, so it has no groups. The errors are those of [Queue], and are returned only for a name
 // without groups: a topic need not be a valid name for one queue.
 func Typed(ctx context.Context, driver any, name string) (Name, error) {
-	groups, unlisted := Groups(ctx, driver, name)
+	return TypedBy(ctx, driver, driver, name)
+}
+
+// TypedBy is [Typed] for a caller with many names. It asks lister for the groups, which may keep its lists.
+func TypedBy(ctx context.Context, driver, lister any, name string) (Name, error) {
+	groups, unlisted := Groups(ctx, lister, name)
 	queue, err := Queue(ctx, driver, name) // with an error, queue is name
 	switch {
 	case len(groups) == 0 && isDeniedAddress(name, err): // QueueName cannot fail: at worst it returns the address
@@ -77,11 +82,20 @@ type listReader interface {
 	ListsReading(ctx context.Context, topic string) ([]string, error)
 }
 
+// groupLister is a driver, such as JetStream's, that needs requests for each topic to list all queues.
+type groupLister interface {
+	// SourcesOf returns the queues that read one topic.
+	SourcesOf(ctx context.Context, topic string) ([]string, error)
+}
+
 // Groups returns the queues that read a topic, and none for any other name. It may return some with an error.
 func Groups(ctx context.Context, driver any, topic string) ([]string, error) {
 	lister, lists := driver.(optional.SourceLister)
 	if !lists || !mayBeWorkTopic(topic) {
 		return nil, nil
+	}
+	if lister, listsOne := driver.(groupLister); listsOne {
+		return lister.SourcesOf(ctx, topic)
 	}
 	sources, err := lister.Sources(ctx) // the queues that services may consume
 	groups := GroupsAmong(sources, topic)

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
@@ -49,6 +50,9 @@ type Catalog struct {
 	StoredSources func(queue string) map[string]int
 
 	samples sync.Map // the results of cachedSample, by queue
+
+	searchOnce sync.Once
+	search     broker.FailureQueueFinder // the result of the method finder
 
 	// The method list fills these fields once.
 	once    sync.Once
@@ -118,8 +122,8 @@ func (c *Catalog) list(ctx context.Context) ([]FailureQueue, error) {
 // listByDriver returns the failure queues that the driver lists for source, or all of them if source is "". It returns
 // [ErrNoList] if the driver cannot list queues.
 func (c *Catalog) listByDriver(ctx context.Context, source string) (all []FailureQueue, err error) {
-	finder, can := c.Driver.(broker.FailureQueueFinder)
-	if !can {
+	finder := c.finder()
+	if finder == nil {
 		return nil, ErrNoList
 	}
 	found, err := finder.FailureQueues(ctx, source)
@@ -138,6 +142,19 @@ func (c *Catalog) listByDriver(ctx context.Context, source string) (all []Failur
 		all = append(all, q)
 	}
 	return all, err
+}
+
+// finder returns what lists the driver's failure queues, or nil. All lookups share it, and so share the broker's lists.
+func (c *Catalog) finder() broker.FailureQueueFinder {
+	c.searchOnce.Do(func() {
+		switch driver := c.Driver.(type) {
+		case optional.FailureSearcher:
+			c.search = driver.NewFailureSearch()
+		case broker.FailureQueueFinder:
+			c.search = driver
+		}
+	})
+	return c.search
 }
 
 // holdfastQueue describes a queue that Holdfast has declared.

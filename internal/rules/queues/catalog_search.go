@@ -111,7 +111,7 @@ func (c *Catalog) addGapsOfUnrouted(ctx context.Context, l *Listing, listed []Fa
 	}
 }
 
-// blindSpotFinder is a driver whose broker can have failed messages that no queue shows.
+// blindSpotFinder is a finder whose broker can have failed messages that no queue shows.
 type blindSpotFinder interface {
 	BlindSpots(ctx context.Context, queue string) (map[string][]string, error)
 }
@@ -119,7 +119,7 @@ type blindSpotFinder interface {
 // AddBlindSpots adds gaps for the failures that no queue shows, which can happen on JetStream. Call it before telling a
 // person that nothing has failed. A caller that only moves or stores messages does not need it.
 func (c *Catalog) AddBlindSpots(ctx context.Context, l *Listing) {
-	finder, can := c.Driver.(blindSpotFinder)
+	finder, can := c.finder().(blindSpotFinder)
 	isOfOneDeadLetterQueue := l.Source == "" && !l.Whole
 	if !can || l.final || isOfOneDeadLetterQueue {
 		return

@@ -136,7 +136,8 @@ func otherNamespaceNotes(ctx context.Context, session *queuesession.Session, req
 			sources = append(sources, listing.Source)
 		}
 	}
-	if req.searchesAll() && isEmpty {
+	const maxSearched = 5 // Each search lists the whole broker, so more sources share the note about all queues.
+	if (req.searchesAll() && isEmpty) || len(sources) > maxSearched {
 		sources = []string{""} // all queues
 	}
 	for _, source := range sources {

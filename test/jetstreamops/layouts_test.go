@@ -40,7 +40,7 @@ var (
 // emptyAnswer is an all-clear only where terminated messages are recorded, too.
 func (l layout) emptyAnswer() string {
 	if l.terms {
-		return "no failed messages"
+		return "nothing is parked"
 	}
 	return "nothing was found"
 }

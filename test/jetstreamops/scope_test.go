@@ -22,7 +22,7 @@ func TestScope_terminated_messages_need_a_stream(t *testing.T) {
 		s.run(testenv.ExitOK, line, terminations, "not everything was read", "!no failed messages")
 	}
 	s.stream("TERMINATED", nats.LimitsPolicy, terminations)
-	s.run(testenv.ExitOK, "parked", "no failed messages")
+	s.run(testenv.ExitOK, "parked", "nothing is parked")
 }
 
 func TestScope_names_messages_with_a_long_ack_wait(t *testing.T) {

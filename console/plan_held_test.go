@@ -243,3 +243,18 @@ func TestATokenDoesNotGetTheHeldMessagesOfAPersonWithItsName(t *testing.T) {
 		t.Errorf("the token for billing sees the errors of orders: %s", got)
 	}
 }
+
+func TestAQuestionNamesTheHeldMessagesThatItLeavesIfNoneIsStored(t *testing.T) {
+	s := newReplaySite(t)
+	s.fail(3, "", "no rate")
+	s.fail(2, "", "no such customer")
+	s.awaitCounts(0, 5)
+	for _, kind := range []string{"discard", "edit"} {
+		page := s.await("plans/new?kind="+kind+"&q=error:rate", "orders has 3 held messages, which this plan leaves alone")
+		if strings.Contains(page, "There is nothing") || !strings.Contains(page, "A plan cannot "+kind) {
+			t.Errorf("the question before the %s gives an all-clear:\n%s", kind, page)
+		}
+	}
+	s.await("plans/new?kind=discard&q=group:"+broker.Fingerprint("no rate"), "orders has 3 held messages")
+	s.open("plans/new?kind=discard&q=queue:bills", nil, "There is nothing to discard")
+}

@@ -41,7 +41,8 @@ type draftPage struct {
 	// Holdfast.
 	HasDeadLetters bool
 	Held           failures.HeldCount // the held messages that it takes
-	QueuesWithHeld []queueStatus      // its queues that have held messages, if it leaves those alone
+	Left           failed.Unstored    // the matching messages on the brokers, unless it takes held ones
+	NamesBrokers   bool               // the user has queues on several brokers
 	Origin         questionOrigin
 	Superseded     supersededNotice
 	selection
@@ -85,6 +86,7 @@ func plannableFilter(r failures.Request) failures.Filter {
 
 func showDraft(rc *requestContext) (page draftPage, err error) {
 	r := readKindAndFilter(rc)
+	asked := r.Filter
 	r.Filter = plannableFilter(r)
 	unread := rc.readBeforeQuestion(r)
 	s, status, err := rc.loadSnapshot()
@@ -97,12 +99,18 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	page.Origin = rc.params.questionOrigin()
 	page.takesHeld = r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
 	if page.takesHeld {
-		if page.Held, err = rc.scopedStore.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
-			return page, err
-		}
+		page.Held, err = rc.scopedStore.Plans.CountHeld(rc.ctx, r.Filter)
+	} else {
+		page.Left, err = rc.failedLister(s).Unstored(rc.ctx, asked)
+	}
+	if err != nil {
+		return page, err
 	}
 	page.Filter = r.Filter
 	err = page.addMessages(rc, s, status.At)
+	if errors.Is(err, failures.ErrNotFound) && page.Left.HeldCount > 0 { // the filter names a group that has only held messages
+		err = nil
+	}
 	page.Selects = page.Filter.Describe(status.At)
 	if err == nil && page.Total > 0 {
 		page.selection, err = rc.selectionOf(page.Filter, page.Held, &status)
@@ -173,17 +181,20 @@ func (page draftPage) WellFormed() int64 { return page.Messages.N - page.Malform
 // fail again.
 func (page draftPage) TrialCandidates() int64 { return page.Messages.N - page.Held.WithoutTrial }
 
-// addCautions sets HasDeadLetters and QueuesWithHeld. It filters polled in place.
+// addCautions sets HasDeadLetters and NamesBrokers.
 func (page *draftPage) addCautions(polled []queueStatus) {
 	for _, g := range page.Failures {
 		for reason := range g.Reasons {
 			page.HasDeadLetters = page.HasDeadLetters || !broker.Reason(reason).Valid() // not one of Holdfast's reasons
 		}
 	}
-	page.QueuesWithHeld = slices.DeleteFunc(polled, func(q queueStatus) bool {
-		failsInQueue := func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) }
-		return page.takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, failsInQueue)
-	})
+	page.NamesBrokers = slices.ContainsFunc(polled, func(q queueStatus) bool { return q.Broker != polled[0].Broker })
+}
+
+// LeavesSome reports whether messages may match that the plan cannot take, because they are on a broker.
+func (page draftPage) LeavesSome() bool {
+	hasFailed := func(l failures.HeldLeftOut) bool { return !l.Postponed }
+	return page.Left.HeldCount > 0 || len(page.Left.NotRead)+len(page.Unread) > 0 || slices.ContainsFunc(page.Held.LeftOut, hasFailed)
 }
 
 // StartsAtOnce reports whether the form has a button that starts the replay without a preview. [makePlan] may still

@@ -307,7 +307,7 @@ func TestAReplayWithoutATrialTakesNoSecret(t *testing.T) {
 	s := newCopySite(t)
 	s.startCopy(withoutWatcher{Broker: s.broker}, &failures.Policy{SensitiveKeys: []string{"queue:orders"}})
 	s.fail(9, "", "no rate")
-	s.open("plans/new?"+replayOfOrders, nil, "There is nothing to replay", "sensitive_keys")
+	s.open("plans/new?"+replayOfOrders, nil, "A plan cannot replay these messages", "sensitive_keys")
 	s.open("plans", url.Values{"kind": {"replay"}, "q": {"queue:orders"}, "why": {"fixed"}, "start": {"9"}, "without_trial": {"9"}}, "sensitive_keys")
 	if held := len(s.broker.Messages("orders.hold")); held != 9 {
 		t.Errorf("%d are still held", held)

@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -172,6 +173,7 @@ type holdRead struct {
 
 	answer     holdAnswer
 	leftOut    map[string]int64 // by reason
+	oldestAt   int64            // when the oldest of the answer's Messages has failed
 	fieldBytes int              // of the bodies whose fields the answer's Rows have
 }
 
@@ -188,6 +190,7 @@ func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in So
 		},
 	})
 	r.flush(ctx)
+	slices.SortStableFunc(r.answer.Messages, oldestFirst)
 	for why, n := range r.leftOut {
 		r.answer.leaveOut(n, why)
 	}
@@ -321,7 +324,7 @@ func (c heldChooser) describe(m *parsedMessage, b *namedBin, unstoredGroups []st
 		}
 	}
 	if c.asked.WantsExamples {
-		answer.addToExample(group, m, c.rules)
+		answer.addToExample(group, c.hold, m, c.rules)
 	}
 	if len(answer.Rows) < c.asked.Rows {
 		c.addRow(m, b, c.rules)
@@ -331,13 +334,19 @@ func (c heldChooser) describe(m *parsedMessage, b *namedBin, unstoredGroups []st
 // take adds a message to those that a replay will send.
 func (c heldChooser) take(m *parsedMessage, group string) {
 	answer := &c.answer
-	if len(answer.Messages) == 0 {
+	failedAt := microsOf(m.failedAt)
+	if len(answer.Messages) == 0 || failedAt < c.oldestAt {
+		c.oldestAt = failedAt
 		answer.Body = shownBody(c.rules, m.Stored)
 	}
 	digest := digestOfHeld(m.Stored)
-	answer.Messages = append(answer.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body)})
+	answer.Messages = append(answer.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body), FailedAt: failedAt})
 	answer.Release = sanitize(m.entry.Release, maxName)
 }
+
+// oldestFirst orders held messages by their time of failure. The broker's order says nothing about their age: on
+// RabbitMQ, reads and sweeps change it.
+func oldestFirst(a, b heldMessage) int { return cmp.Compare(a.FailedAt, b.FailedAt) }
 
 // heldDigest identifies a held message. It stays the same when a consumer sends the message back into the hold for
 // another wait. A replayed copy that fails gets a new digest.

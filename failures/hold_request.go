@@ -59,13 +59,13 @@ type holdAnswer struct {
 	Leftovers []Leftover `json:",omitempty"` // the whole answer to an erasure
 
 	Source   Source
-	Messages []heldMessage
+	Messages []heldMessage     // the oldest first
 	Titles   map[string]string // of their groups, by id, without hidden values
 	Named    []string          // the group ids in the filter that match held messages, and that the store does not know
 	Refused  map[string]int64  // the matching messages that a replay refuses, by reason
 	LeftOut  []HeldLeftOut
 
-	Release string // the service's release in which the last of Messages has failed
+	Release string // the service's release in which one of Messages has failed
 	Body    string // of the first of Messages, without hidden values
 
 	// Unreported is true if the plan cannot get the consumer's reports on the replayed copies. It would not see a copy
@@ -101,9 +101,10 @@ func (a *holdAnswer) allLeftOut() holdAnswer {
 }
 
 type heldMessage struct {
-	Digest []byte
-	Group  string
-	Size   int // of its body
+	Digest   []byte
+	Group    string
+	Size     int   // of its body
+	FailedAt int64 // in microseconds
 }
 
 // leaveOut records held messages that a replay does not take, if there are any.
@@ -385,6 +386,7 @@ type HeldCount struct {
 // HeldExample describes the held messages of one group in one queue. Hidden values are masked.
 type HeldExample struct {
 	Source Source
+	Place  string // the name of its hold queue
 	Count  int64
 	Span   Span
 
@@ -430,10 +432,10 @@ func countHeld(db database, answers []holdAnswer) HeldCount {
 }
 
 // addToExample adds a message to the example of its group. The group's first message provides the error and the body.
-func (a *holdAnswer) addToExample(group string, m *parsedMessage, rules redact.Rules) {
+func (a *holdAnswer) addToExample(group, hold string, m *parsedMessage, rules redact.Rules) {
 	example := a.Examples[group]
 	if example == nil {
-		example = &HeldExample{Source: a.Source}
+		example = &HeldExample{Source: a.Source, Place: hold}
 		if len(a.Examples) < maxDescribedGroups {
 			example.Error = fingerprint.Shorten(masked.Of(rules, m.Stored).Failure(), maxExampleError)
 			example.Body = shownBody(rules, m.Stored)

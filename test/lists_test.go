@@ -42,7 +42,6 @@ var mayListTheStore = map[string]string{
 	"console sourcesOfQuestion":  "which dead-letter queues to copy",
 
 	"cmd/holdfast/cli/browsecmd advise":                      "the number of one message to suggest",
-	"cmd/holdfast/cli/movecmd filterConcernsQueue":           "whether a plan concerns a queue",
 	"cmd/holdfast/cli/plancmd composeEdit":                   "the one message to edit, which must be stored",
 	"cmd/holdfast/cli/queuesession FindGroupsInStore":        "a pointer from a broker to the store, which says so",
 	"cmd/holdfast/cli/queuesession numbersOfIDs":             "the numbers of stored messages",

@@ -20,7 +20,7 @@ import (
 )
 
 // serveTwoBrokers drains orders.parked of the fixture's broker, and of another, whose one message gets the next number.
-func (o *storeFixture) serveTwoBrokers() {
+func (o *storeFixture) serveTwoBrokers() (south *fake) {
 	o.t.Helper()
 	other := newFake(o.t)
 	other.park("orders.parked", "of-south")
@@ -34,6 +34,7 @@ func (o *storeFixture) serveTwoBrokers() {
 	o.t.Cleanup(running.Wait)
 	o.waitUntil("store status", "holdfast serve last reported")
 	o.waitUntil("messages broker:south", "of-south")
+	return other
 }
 
 // storeCard stores a message whose body, header and error have hidden values.

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 func (f *fake) hold(id string, change func(*broker.Capture)) {
@@ -82,12 +83,41 @@ func TestPlans_name_the_held_messages(t *testing.T) {
 		o.hold("held", func(*broker.Capture) {})
 		o.watchOrders(1, 1)
 		o.runLine("replay orders --dry-run --limit 1", cmdutil.ExitOK, "this leaves 1 held message", "holdfast resume --limit 1 orders\n")
-		o.runLine("replay error:database --dry-run", cmdutil.ExitOK, "orders also has 1 held message", "holdfast resume --filter error:database orders\n")
+		o.runLine("replay error:database --dry-run", cmdutil.ExitOK, "leaves what is held", "1 held message of orders", "holdfast resume --filter error:database orders\n")
 		o.runLine("replay orders --dry-run --rate 5", cmdutil.ExitOK, "holdfast resume --rate 5 orders\n")
-		r := o.runLine("discard error:database --dry-run", cmdutil.ExitOK, "orders also has 1 held message")
+		r := o.runLine("discard error:database --dry-run", cmdutil.ExitOK, "leaves what is held", "1 held message of orders")
 		o.wantUnsaid(o.runLine("replay queue:bills --dry-run", cmdutil.ExitOK), "held")
 		o.runLine(o.suggestedCommand(r, "discard")+" --yes", cmdutil.ExitOK, "discarded 1")
 		o.wantDepth("orders.hold", 0)
+	})
+}
+
+// Two brokers have a queue orders. Each holds messages with an error of which the store has none.
+func TestCommands_on_the_store_name_the_held_messages_of_each_broker(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		south := o.serveTwoBrokers()
+		south.hold("south-1", func(*broker.Capture) {})
+		south.hold("south-2", func(*broker.Capture) {})
+		o.hold("main-1", func(*broker.Capture) {})
+		o.hold("other-error", func(c *broker.Capture) { c.Error = "no such customer" })
+		o.must(o.store.SourceQueues().Record(t.Context(), incident.Survey{Queues: []incident.Queue{
+			{Source: incident.Source{Broker: "main", Queue: "orders"}, Consumers: 1, Held: 2},
+			{Source: incident.Source{Broker: "south", Queue: "orders"}, Consumers: 1, Held: 2},
+		}}))
+		o.waitUntil("groups", "(held on south)")
+		o.runLine("groups", cmdutil.ExitOK, "2  -       (held on main)", "2  -       (held on south)")
+		o.wantUnsaid(o.runLine("messages database", cmdutil.ExitOK, "south-1"), "held and retrying messages")
+
+		group := "group:" + broker.Fingerprint("the database is down")
+		both := []string{"orders on main has 1 held message,", "orders on south has 2 held messages,"}
+		o.runLine("export error:database", cmdutil.ExitOK, both...)
+		o.runLine("discard "+group+" --dry-run", cmdutil.ExitIncomplete, append(both, "are held, and none is stored", "broker south in HOLDFAST_BROKER", "--from orders.hold orders")...)
+		o.want(o.run("plan", "new", "--discard", "error:database", "--why", "tests"), cmdutil.ExitIncomplete, both...)
+
+		r := o.runLine("discard error:database broker:main --dry-run", cmdutil.ExitOK, both[0])
+		o.wantUnsaid(r, "on south")
+		o.runLine(o.suggestedCommand(r, "discard")+" --yes", cmdutil.ExitOK, "discarded 1")
+		o.wantDepth("orders.hold", 1)
 	})
 }
 

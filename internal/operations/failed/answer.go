@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -38,6 +39,9 @@ type Unstored struct {
 	HeldCount    int64                  `json:"held_count"`
 	HeldMessages []failures.HeldMessage `json:"held_messages,omitempty"`
 	ReadAt       time.Time              `json:"read_at,omitzero"`
+
+	// HeldQueues divides HeldCount by queue, the largest first.
+	HeldQueues []HeldQueue `json:"held_queues,omitempty"`
 
 	// NotRead are in no group and in no row. Ungrouped is their sum.
 	NotRead   []NotRead          `json:"not_read,omitempty"`
@@ -65,6 +69,17 @@ type HeldGroup struct {
 
 	examples []failures.HeldExample // one for each queue; they have bodies, so a console does not send them
 }
+
+// HeldQueue is the held messages of one source queue on one broker.
+type HeldQueue struct {
+	Broker string `json:"broker"`
+	Queue  string `json:"queue"`
+	Place  string `json:"place"` // its hold queue
+	Count  int64  `json:"count"`
+}
+
+// Link leads to the queue's page in the console.
+func (q HeldQueue) Link() string { return incident.Source{Broker: q.Broker, Queue: q.Queue}.Link() }
 
 // Kind is a noun for messages that were not read.
 type Kind string

@@ -1,9 +1,11 @@
 package failed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -167,6 +169,7 @@ func (c *collector) addRead(read Read) {
 	c.read = read
 	c.Held = heldGroups(&read.HeldCount)
 	c.HeldCount = read.Total
+	c.HeldQueues = heldQueues(&read.HeldCount)
 	c.HeldMessages = read.Messages
 	c.ReadAt = read.At
 	c.wholeHolds = map[failures.Source]int64{}
@@ -178,6 +181,20 @@ func (c *collector) addRead(read Read) {
 			c.wholeHolds[example.Source] += example.Count
 		}
 	}
+}
+
+// heldQueues adds up a read by queue, the largest first.
+func heldQueues(read *failures.HeldCount) []HeldQueue {
+	bySource := map[failures.Source]HeldQueue{}
+	for _, examples := range read.Examples {
+		for _, example := range examples {
+			in := example.Source
+			bySource[in] = HeldQueue{Broker: in.Broker, Queue: in.Queue, Place: example.Place, Count: bySource[in].Count + example.Count}
+		}
+	}
+	return slices.SortedFunc(maps.Values(bySource), func(a, b HeldQueue) int {
+		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Broker, b.Broker))
+	})
 }
 
 // addQueue names the failed messages of a queue that are neither stored nor read.

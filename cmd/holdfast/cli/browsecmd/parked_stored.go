@@ -77,10 +77,10 @@ func (l storeListing) printSource(ctx context.Context, source string) error {
 // countsText counts the failed messages. If serve watches the queue on just one broker, it adds serve's counts of those
 // that are retrying and waiting.
 func (l storeListing) countsText(ctx context.Context, source string, count queues.FailedCount) string {
-	watched, _ := l.store.Sources.List(ctx) // After an error, the text counts only the store, and says so.
+	watched, _ := l.store.Sources.List(ctx) // After an error, the text has only the failed messages.
 	watched = slices.DeleteFunc(watched, func(s queuestate.Status) bool { return s.Queue != source })
 	if len(watched) != 1 {
-		return count.FailedMessages() + " in the store"
+		return count.FailedMessages()
 	}
 	status := watched[0]
 	summary := queuesession.Summary{Waiting: status.Backlog, Retrying: status.Retrying, Postponed: status.Postponed, FailedCount: count}

@@ -68,7 +68,8 @@ func export(ctx context.Context, r *cmdutil.Runtime, f *exportFlags, operands []
 	case inStore != nil && f.remove:
 		return f.planRequest(nil).runOnStore(ctx, inStore)
 	case inStore != nil:
-		return f.exportStored(ctx, inStore.Store, inStore.Filter)
+		held := planRequest{selector: f.selector, heldVerb: "export"}.noteHeldInStore(ctx, inStore)
+		return held.Explain(f.exportStored(ctx, inStore.Store, inStore.Filter))
 	}
 
 	if f.remove {
@@ -113,8 +114,8 @@ func (f *exportFlags) exportAndKeep(ctx context.Context, session *queuesession.S
 	if err != nil {
 		return err
 	}
+	notesOnHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
 	if selected == "" { // There is no console, or it has none of the selected messages.
-		notesOnHeld(ctx, session, &f.selector, "export").Print(session.Runtime)
 		reporter := resultReporter{Runtime: session.Runtime, pastVerb: "exported", keepsMessages: true}
 		return f.scanAndWrite(ctx, session, &reporter)
 	}

@@ -9,17 +9,14 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
-	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
-	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -123,61 +120,28 @@ func (s *storeSearch) decideOnHeld(ctx context.Context, namesHolds bool) (notice
 	return notices
 }
 
-// noteHeldInStore is [notesOnHeld] for a command that has not opened the broker. It goes by the counts that serve has
-// stored.
-func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesession.StoreSelection) {
+// noteHeldInStore is [notesOnHeld] for a command that has not opened the broker. It has serve read the holds.
+func (req planRequest) noteHeldInStore(ctx context.Context, selected *queuesession.StoreSelection) storesession.HeldLeft {
 	store := selected.Store
-	root, err := filter.Parse(string(selected.Filter), time.Now())
-	if err != nil || selected.Filter.Has("number") { // A held message has no number.
-		return
-	}
-	// An error does not stop the plan, because these lists only serve a note.
-	statuses, _ := store.Sources.List(ctx)
-	names, _ := storebackend.QueueNames(ctx, store.Sources)
-	for _, status := range statuses {
-		if status.Held <= 0 || !filterConcernsQueue(ctx, selected, root, names, status) {
-			continue
+	return store.NoteHeldLeft(ctx, selected.Filter, func(q failed.HeldQueue, severalBrokers bool) {
+		isResume := strings.HasPrefix(req.heldVerb, "resume") // which also works through a console
+		hasItsBroker := store.BrokerURL != "" || (!severalBrokers && store.HasBroker())
+		if q.Place == "" && hasItsBroker && !isResume {
+			_ = store.WithBroker(ctx, false, func(b app.Broker) error { // After an error, the name stays unknown.
+				q.Place = b.HoldPlace(q.Queue)
+				return nil
+			})
 		}
-		store.Notef("%s also has %s, which this plan does not take. They come back by themselves while a consumer runs", status.Queue, textfmt.Amount(status.Held, "held message"))
-		where := textfmt.ShellOperands(status.Queue)
-		if !strings.HasPrefix(req.heldVerb, "resume") {
-			where = "--from " + holdQueueOf(ctx, store.Runtime, status.Queue)
+		lead := "  for those"
+		if needsNoBroker := isResume && !severalBrokers && store.Remote(); !hasItsBroker && !needsNoBroker {
+			lead += ", with the URL of broker " + render.Printable(q.Broker) + " in HOLDFAST_BROKER"
 		}
-		limit := cmdutil.FlagArgs("limit", render.UnlessZero("", req.selector.Limit))
-		operands := strings.Join(slices.Concat(req.selector.Args(), limit, []string{where}), " ")
-		store.NoteObstacles([]queuestate.Obstacle{{Text: "  for those", Verb: req.heldVerb, Operands: operands}}, "")
-	}
-}
-
-// filterConcernsQueue reports whether a filter names a queue, or selects some of its stored messages. root is the
-// parsed filter.
-func filterConcernsQueue(ctx context.Context, selected *queuesession.StoreSelection, root *filter.Node, names resolve.Table, status queuestate.Status) bool {
-	byNameAlone := root.Eval(func(condition *filter.Node) filter.Result {
-		switch {
-		case condition.Is("queue"): // SparesList: a negated topic may be one of those in a Kafka queue */GROUP.
-			return filter.If(condition.MatchesSource(names, status.Broker, status.Queue) || condition.SparesList(status.Queue))
-		case condition.Is("broker"):
-			return filter.If(condition.Matches(status.Broker))
+		verb := req.heldVerb
+		if q.Place == "" && !isResume { // Only the broker knows the hold queue's name, which a dry run prints.
+			verb = "discard --dry-run"
+			lead += ", find their hold queue by"
 		}
-		return filter.Unknown
+		hold := contents.Hold{Queue: q.Place, Source: q.Queue}
+		store.Notef("%s: %s", lead, commandForHeld(store.Runtime, hold, req.selector.ForOneQueue(), verb))
 	})
-	if byNameAlone == filter.No {
-		return false
-	}
-	if selected.Filter.Has("queue") {
-		return true
-	}
-	count, err := selected.Store.Messages.Count(ctx, selected.Filter.And("queue", status.Queue))
-	return err != nil || count.N > 0 || count.More // In doubt, the user gets the note.
-}
-
-// holdQueueOf asks the broker for the name of a source's hold queue. It returns a placeholder if there is no broker to
-// ask.
-func holdQueueOf(ctx context.Context, r *cmdutil.Runtime, source string) string {
-	name := "HOLD_QUEUE"
-	_ = r.WithBroker(ctx, false, func(b app.Broker) error {
-		name = textfmt.ShellWord(b.HoldPlace(source))
-		return nil
-	})
-	return name
 }

@@ -47,8 +47,10 @@ type planRequest struct {
 
 // runOnStore carries the command out through a plan, without a broker.
 func (req planRequest) runOnStore(ctx context.Context, selected *queuesession.StoreSelection) error {
-	req.action.NameHeld = func() { req.noteHeldInStore(ctx, selected) }
-	return req.runPlan(ctx, selected.Store, selected.Filter)
+	var held storesession.HeldLeft
+	req.action.NameHeld = func() { held = req.noteHeldInStore(ctx, selected) }
+	err := req.runPlan(ctx, selected.Store, selected.Filter)
+	return held.Explain(err)
 }
 
 func (req planRequest) runPlan(ctx context.Context, store *storesession.Session, selected failures.Filter) error {

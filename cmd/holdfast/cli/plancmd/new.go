@@ -89,11 +89,15 @@ func (f *newPlanFlags) run(ctx context.Context, session *storesession.Session) (
 		}
 	}
 	f.request.IncludeHeld = !f.discard // a replay also takes the messages that are held on the broker
+	var held storesession.HeldLeft
+	if f.discard {
+		held = session.NoteHeldLeft(ctx, f.request.Filter, nil)
+	}
 	// A wrapper is a dead letter that looks like an error report around the real message. A person must see its preview.
 	f.request.AcceptWrappers = !f.discard && session.StdinTerminal && !session.Yes
 	v, err := MakePlan(ctx, session, f.request, f.why)
 	if err != nil {
-		return err
+		return held.Explain(err)
 	}
 	if err := v.awaitTargetCheck(ctx); err != nil {
 		return err

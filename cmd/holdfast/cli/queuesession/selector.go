@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -159,6 +160,18 @@ func (s *Selector) Args() []string {
 		cmdutil.FlagArgs("older-than", render.UnlessZero("", s.older)),
 		cmdutil.FlagArgs("since", render.UnlessZero("", s.newer)),
 	)
+}
+
+// ForOneQueue returns the selector for a command that names one of the selected queues, on its broker. It lacks the
+// conditions that only a failure store can check, and that all the queue's held messages meet.
+func (s *Selector) ForOneQueue() *Selector {
+	narrowed := *s
+	typed := failures.Filter(strings.Join(s.filters, " "))
+	rest := typed.Without("broker").Without("team").Without("state").Without("upto")
+	if len(rest.Parts()) < len(typed.Parts()) {
+		narrowed.filters = rest.Parts()
+	}
+	return &narrowed
 }
 
 // CapAtLimit returns at most limit. A limit of 0 means none.

@@ -143,7 +143,7 @@ func (o overview) printQueues(list failed.GroupList) {
 	}
 	// A backlog is the stored messages that failed in one work queue, and came through one failure queue (Place).
 	backlogs := o.Snapshot.Backlogs
-	severalBrokers := slices.ContainsFunc(backlogs, func(b failures.Backlog) bool { return b.Broker != backlogs[0].Broker })
+	severalBrokers := o.HasSeveralBrokers(list.Unstored)
 	t := render.Table{Headers: []string{"QUEUE", " FAILED", "OLDEST", "TAKEN FROM"}}
 	for _, b := range backlogs[:min(len(backlogs), render.ShortList)] {
 		if severalBrokers {
@@ -152,16 +152,14 @@ func (o overview) printQueues(list failed.GroupList) {
 		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", textfmt.Number(b.Waiting)), ageOrDash(o.Session, b.Undated, b.Oldest), b.Place)
 	}
 	more := len(backlogs) - len(t.Rows)
-	held := map[string]int64{}
-	for _, g := range list.Held {
-		for queue, n := range g.Queues {
-			held[queue] += n
+	for _, q := range list.HeldQueues[:min(len(list.HeldQueues), render.ShortList)] {
+		where := "the broker"
+		if severalBrokers {
+			where = q.Broker
 		}
+		t.AddRow(q.Queue, fmt.Sprintf("%7s", textfmt.Number(q.Count)), "-", "(held on "+where+")")
 	}
-	for _, queue := range textfmt.LargestFirst(held)[:min(len(held), render.ShortList)] {
-		t.AddRow(queue, fmt.Sprintf("%7s", textfmt.Number(held[queue])), "-", "(held on the broker)")
-	}
-	more += max(len(held)-render.ShortList, 0)
+	more += max(len(list.HeldQueues)-render.ShortList, 0)
 	o.Printf("")
 	o.PrintRows(t, "QUEUE")
 	if more > 0 {

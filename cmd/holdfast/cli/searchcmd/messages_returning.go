@@ -29,6 +29,14 @@ func searchHeldAndRetrying(ctx context.Context, session *storesession.Session, f
 		return brokerMatches{}
 	}
 	found := session.SearchReturning(ctx, f)
+	// Serve has read the holds for the list, which names what it has missed. It lacks only the postponed messages.
+	if hasHeld := listed.HeldCount > 0 || (!listed.ReadAt.IsZero() && !listed.LacksHeld()); hasHeld {
+		for i, gap := range found.NotSearched {
+			if rest, is := strings.CutPrefix(gap, "held and retrying "); is {
+				found.NotSearched[i] = "retrying and postponed " + rest
+			}
+		}
+	}
 	return brokerMatches{all: found, matches: found.Beyond(listed.HeldMessages, listed.HeldCount), notSearched: slices.Concat(found.NotSearched, coverage.Hidden(&session.Snapshot.Policy))}
 }
 

@@ -275,26 +275,19 @@ func pruneHeldItems(ctx context.Context, db database) error {
 // addHeld adds the held messages that the servers have found to the plan, after the stored ones. Those that get no
 // trial come last.
 func (pb *planBuilder) addHeld(t *tx) {
-	taken := heldInOpenPlans(t, pb.holds)
+	answers := withUnreportedLast(pb.holds)
+	chosen := pb.chooseHeld(t, answers)
 	var rows []sqlArgs
-	for _, answer := range withUnreportedLast(pb.holds) {
+	for i, answer := range answers {
 		pb.Held.LeftOut = append(pb.Held.LeftOut, answer.LeftOut...)
 		for why, n := range answer.Refused {
 			addCount(&pb.Refused, why, n)
 		}
-		for _, m := range answer.Messages {
-			otherPlan := taken[heldDigest(m.Digest)]
-			switch {
-			case int(pb.Total) == pb.limit:
-				pb.Beyond++
-			case otherPlan != 0:
-				pb.Taken[otherPlan]++
-			default:
-				pb.addSource(answer.Source)
-				target := pb.countHeld(t, &answer, m)
-				number := pb.Held.Total // countHeld has just raised it
-				rows = append(rows, sqlArgs{pb.ID, number, target, string(Waiting), false, microsOf(t.Now), m.Digest})
-			}
+		for _, m := range chosen[i] {
+			pb.addSource(answer.Source)
+			target := pb.countHeld(t, &answer, m)
+			number := pb.Held.Total // countHeld has just raised it
+			rows = append(rows, sqlArgs{pb.ID, number, target, string(Waiting), false, microsOf(t.Now), m.Digest})
 		}
 	}
 	if len(pb.Sources) == 0 {
@@ -303,6 +296,38 @@ func (pb *planBuilder) addHeld(t *tx) {
 	if pb.dry == nil {
 		insertRows(t, "held_items", "plan_id number target state on_trial changed_at digest", rows)
 	}
+}
+
+// chooseHeld returns the messages that the plan takes from each answer, and counts the others. Under a limit, it takes
+// the oldest of all holds together.
+func (pb *planBuilder) chooseHeld(t *tx, answers []holdAnswer) [][]heldMessage {
+	type candidate struct {
+		heldMessage
+		answer int // an index into answers
+	}
+	var all []candidate
+	for i := range answers {
+		for _, m := range answers[i].Messages {
+			all = append(all, candidate{m, i})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b candidate) int { return oldestFirst(a.heldMessage, b.heldMessage) })
+	taken := heldInOpenPlans(t, answers)
+	chosen := make([][]heldMessage, len(answers))
+	room := pb.limit - int(pb.Total)
+	for _, m := range all {
+		otherPlan := taken[heldDigest(m.Digest)]
+		switch {
+		case room == 0:
+			pb.Beyond++
+		case otherPlan != 0:
+			pb.Taken[otherPlan]++
+		default:
+			chosen[m.answer] = append(chosen[m.answer], m.heldMessage)
+			room--
+		}
+	}
+	return chosen
 }
 
 // addMatchingHolds gives a plan that has taken nothing the queues of the held messages that it could not take. Only

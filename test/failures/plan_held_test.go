@@ -146,6 +146,21 @@ func TestPlan_takes_only_the_held_messages_that_it_selects(t *testing.T) {
 	})
 }
 
+func TestPlan_with_a_limit_takes_the_held_messages_that_failed_first(t *testing.T) {
+	withBrokerEnv(t, 0, func(s *brokerEnv) {
+		began := time.Now().Add(-time.Hour)
+		for _, minute := range []int{4, 5, 2, 3, 1} { // a read or a sweep has changed the broker's order
+			s.hold(bankError, fmt.Sprint(minute), func(c *broker.Capture) { c.FailedAt = began.Add(time.Duration(minute) * time.Minute) })
+		}
+		s.serveHolds()
+		r := blindlyWithHeld
+		r.Limit = 2
+		p := s.awaitStage(s.start(r), failures.Finished)
+		equal(s, "the copies", slices.Sorted(slices.Values(s.queuedBodies("orders"))), upTo(2))
+		equal(s, "beyond the limit", p.Beyond, 3)
+	})
+}
+
 func TestPlan_takes_no_held_message_of_another_team_or_for_another_queue(t *testing.T) {
 	withBrokerEnv(t, 1, func(s *brokerEnv) {
 		s.holdOrders(2, 3)

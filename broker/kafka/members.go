@@ -99,6 +99,10 @@ func (g groupMembers) clients(topics []string) (clients []broker.Client) {
 type groupInfo struct {
 	members  groupMembers
 	protocol string // the name of its assignor; empty without members, during a rebalance, and if the server assigns
+
+	// isUndescribed says that neither protocol knows the group. It is missing, or of another kind, such as that of
+	// Kafka Streams.
+	isUndescribed bool
 }
 
 // protocolNames has the name by which members offer each assignor, the rule that divides the partitions among them.
@@ -141,7 +145,9 @@ func (c *cluster) describeGroup(ctx context.Context, group string) (info groupIn
 	}
 	// An older broker has no such groups, and fails this request. So an error counts as a group without members.
 	modern, _ := c.admin.DescribeConsumerGroups(ctx, group)
-	for _, m := range modern[group].Members {
+	described, answered := modern[group]
+	info.isUndescribed = !answered || described.Err != nil
+	for _, m := range described.Members {
 		member := memberInfo{id: m.MemberID, client: newClientName(m.ClientID, m.ClientHost), assigned: map[string][]int32{}}
 		// A member that subscribes by a pattern lists no topics, so add those that it was assigned.
 		member.topics = slices.Concat(m.SubscribedTopics, m.Assignment.Topics())
@@ -149,6 +155,17 @@ func (c *cluster) describeGroup(ctx context.Context, group string) (info groupIn
 		info.members = append(info.members, member)
 	}
 	return info, nil
+}
+
+// mayRunUndescribed reports whether a group that could not be described may have members. The list of groups has the
+// state of every kind.
+func (c *cluster) mayRunUndescribed(ctx context.Context, group string) bool {
+	groups, err := c.listGroups(ctx)
+	listed, exists := groups[group]
+	if !exists {
+		return err != nil
+	}
+	return listed.State != "Empty" && listed.State != "Dead"
 }
 
 // classicMember converts a member of a classic group. Such groups also serve others than consumers, such as Kafka

@@ -44,7 +44,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	n, exact, err := b.logs.countWaiting(ctx, q.logs)
-	d := broker.Depth{Messages: n + len(q.inPlace), Approximate: !exact, Consumers: q.consumers}
+	d := broker.Depth{Messages: n + len(q.inPlace), Approximate: !exact, Consumers: max(q.consumers, 0), Blind: q.consumers == unknownConsumers}
 	if err == nil {
 		d.Blocked, err = b.logs.countBlocked(ctx, q) // behind a producer's open transaction
 	}

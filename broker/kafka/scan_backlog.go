@@ -37,7 +37,7 @@ type backlog struct {
 	// For TOPIC/GROUP only:
 	group         *sourceInfo // its topics and commits
 	members       groupMembers
-	consumers     int              // the members that read this queue's topics
+	consumers     int              // the members that read this queue's topics, or unknownConsumers
 	unsettled     int              // delivered to the members, and so not waiting
 	failedInPlace []waitingInPlace // held or retrying, and so not waiting
 	hasRetryTopic bool
@@ -67,6 +67,9 @@ func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) 
 	return q, b.addInPlace(ctx, q)
 }
 
+// unknownConsumers stands for the members of a running group that cannot be described, as in [broker.SourceSurvey].
+const unknownConsumers = -1
+
 // groupBacklog finds what waits for a group: in its source topics, and as replays and due copies, but no copy that
 // waits for its time.
 func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, error) {
@@ -78,14 +81,18 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if err != nil {
 		return nil, err
 	}
-	members, err := b.cluster.describeMembers(ctx, src.group)
+	info, err := b.cluster.describeGroup(ctx, src.group)
 	if err != nil {
 		return nil, err
 	}
-	if group.isShareGroup() { // describeMembers knows only consumer groups
+	members := info.members
+	if group.isShareGroup() { // describeGroup knows only consumer groups
 		members = group.subscriber.members
 	}
 	q := &backlog{queue: queue, group: &group, members: members, consumers: members.countReading(group.topicNames())}
+	if info.isUndescribed && !group.isShareGroup() && b.cluster.mayRunUndescribed(ctx, src.group) {
+		q.consumers = unknownConsumers
+	}
 	for _, topic := range group.topicNames() {
 		if !group.hasCommits(topic) && b.conf.Start == StartLatest {
 			continue // a consumer would usually start at the topic's end, and skip these records

@@ -33,7 +33,9 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		}
 	}
 	totals.Finished = optional.Counted(finished)
-	totals.Consumers = optional.Counted(int64(q.consumers))
+	if q.consumers != unknownConsumers {
+		totals.Consumers = optional.Counted(int64(q.consumers))
+	}
 	totals.DelayedOrHeld, totals.BehindKey, totals.Unsettled = q.totals()
 	if err := b.addPartitions(ctx, &totals, q); err != nil || !q.hasRetryTopic {
 		return totals, err

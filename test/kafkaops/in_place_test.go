@@ -274,11 +274,30 @@ func TestInPlace_park_without_a_consumer_happens_when_one_starts(t *testing.T) {
 func TestInPlace_a_plan_wakes_the_record_and_learns_its_outcome(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(holdsForLong)
-		s.serve("queues: ['$Q']", 0)
+		s.serveTheHeldRecord()
 		s.run(testenv.ExitOK, "parked $Q", "the bank is down", "!can record its error")
 		k.isFixed.Store(true)
 		s.run(testenv.ExitOK, "replay $Q --yes --why fixed --wait=60s", "result done 1")
 		k.wantDone(firstBody, secondBody)
+	})
+}
+
+// serveTheQueue returns once the commands work through the store. Until serve has started, they go to the broker.
+func (s *site) serveTheQueue() {
+	s.Helper()
+	s.serve("queues: ['$Q']", 0)
+	s.eventually("serve takes the parked topic", func() bool {
+		out, code := s.try("store status")
+		return code == testenv.ExitOK && strings.Contains(out, ".parked")
+	})
+}
+
+func (s *site) serveTheHeldRecord() {
+	s.Helper()
+	s.serveTheQueue()
+	s.eventually("serve reads the hold", func() bool {
+		out, _ := s.try("messages --output json")
+		return strings.Contains(out, `"type":"held"`)
 	})
 }
 
@@ -348,7 +367,7 @@ func (s *site) startPlan(address string, id int) {
 func TestInPlace_a_plan_learns_that_the_record_has_failed_again(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(holdsForLong)
-		s.serve("queues: ['$Q']", 0)
+		s.serveTheHeldRecord()
 		s.start("replay $Q --yes --why fixed")
 		s.eventually("the plan has the outcome", func() bool {
 			out, _ := s.try("plan show 1")
@@ -378,7 +397,7 @@ func TestInPlace_the_note_has_no_body_and_no_error_of_a_secret(t *testing.T) {
 func TestInPlace_a_discard_with_a_store_says_to_park_a_retrying_record(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		k := s.blockKey(retriesForLong)
-		s.serve("queues: ['$Q']", 0)
+		s.serveTheQueue()
 		var id string
 		_, err := triage.List(s.Context(), s.driver, triage.Place{Queue: k.retry}, triage.ListOptions{}, func(m *broker.Stored) error {
 			id = triage.Name(m)

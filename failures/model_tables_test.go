@@ -132,7 +132,7 @@ func (b *fakeTables) Each(statement string, args, into []any, row func()) {
 				found(it.seq, it.failedAgainSeq, it.target, it.storedBytes, it.mark, it.note)
 			}
 		}
-	case has("FROM {settings}", "FROM {edits}", "FROM {queues}", "FROM {places}", "SELECT arrived_at"):
+	case has("FROM {settings}", "FROM {edits}", "FROM {queues}", "FROM {places}", "FROM {source_states}", "SELECT arrived_at"):
 	default:
 		panic("the model does not know this query: " + statement)
 	}

@@ -101,17 +101,17 @@ func checkBrokers(ctx context.Context, db database, field, value string) ([]Left
 		reader := survey.readers[q.Broker]
 		byReader[reader] = append(byReader[reader], q)
 	}
-	left := survey.left
-	for _, reader := range slices.Sorted(maps.Keys(byReader)) {
-		if reader == "" {
-			left = append(left, leftWithoutReader(byReader[reader])...)
-			continue
-		}
-		found, err := askToCheck(ctx, db, reader, erasureCheck{Field: field, Value: value, Queues: byReader[reader]})
+	brokersOf := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(survey.readers)) {
+		brokersOf[survey.readers[name]] = append(brokersOf[survey.readers[name]], name)
+	}
+	left := slices.Concat(survey.left, leftWithoutReader(byReader[""]))
+	for _, reader := range slices.Sorted(maps.Keys(brokersOf)) {
+		found, err := askToCheck(ctx, db, reader, erasureCheck{Field: field, Value: value, Brokers: brokersOf[reader], Queues: byReader[reader]})
 		if err != nil {
 			found = []Leftover{{Kind: leftHeld, Count: queues.Uncounted, Unchecked: err.Error(), Next: nextRunServe}}
 		}
-		left = append(left, found...)
+		left = append(left, slices.DeleteFunc(found, func(l Leftover) bool { return slices.Contains(survey.left, l) })...)
 	}
 	return left, ctx.Err()
 }
@@ -133,7 +133,7 @@ func leftWithoutReader(all []queueToCheck) (left []Leftover) {
 }
 
 // surveyBrokers lists the queues to check. The servers' counts are some seconds old, so it includes those that were
-// empty. They come in the order in which a message passes them, so that one which moves on meanwhile is still found.
+// empty.
 func surveyBrokers(t *tx) brokerSurvey {
 	s := brokerSurvey{readers: loadHoldReaders(t)}
 	for _, p := range loadDrainedQueues(t) {
@@ -149,10 +149,7 @@ func surveyBrokers(t *tx) brokerSurvey {
 	for _, in := range parkingSources(t, "state:all") {
 		s.add(queueToCheck{Source: in, Kind: leftHeld})
 	}
-	order := []string{leftRetrying, leftHeld, leftFailed}
-	slices.SortFunc(s.queues, func(a, b queueToCheck) int {
-		return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Queue, b.Queue))
-	})
+	s.sort()
 
 	// A store that was never served is filled by [Store.Intake], and knows no broker.
 	if wasServed := t.Counters[counterServedAt] != 0; wasServed && len(s.readers) == 0 {
@@ -160,6 +157,14 @@ func surveyBrokers(t *tx) brokerSurvey {
 		s.left = []Leftover{{Kind: leftFailed, Count: queues.Uncounted, Unchecked: "no holdfast serve reads the brokers for this store", Next: nextRunServe}}
 	}
 	return s
+}
+
+// sort puts the queues in the order in which a message passes them, so that one which moves on meanwhile is still found.
+func (s *brokerSurvey) sort() {
+	order := []string{leftRetrying, leftHeld, leftFailed}
+	slices.SortFunc(s.queues, func(a, b queueToCheck) int {
+		return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Queue, b.Queue))
+	})
 }
 
 // add lists a queue, unless an earlier and better source of facts has done so.
@@ -246,6 +251,7 @@ func leftInPlace(in Source, count int64) Leftover {
 // erasureCheck asks a server to look for a value.
 type erasureCheck struct {
 	Field, Value string
+	Brokers      []string // those for which this server answers
 	Queues       []queueToCheck
 }
 
@@ -279,27 +285,56 @@ func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessag
 	if err != nil {
 		return nil
 	}
-	var left []Leftover
-	for _, q := range s.withHoldsOfParked(check.Queues) {
+	survey := brokerSurvey{queues: check.Queues}
+	for _, name := range check.Brokers {
+		survey.addListed(ctx, s.brokers[name])
+	}
+	survey.addHoldsOfParked(s.brokers)
+	survey.sort()
+	checked := map[Source]bool{}
+	for _, q := range survey.queues {
 		b := s.brokers[q.Broker]
 		c := queueChecker{queueToCheck: q, driver: b.unwrapped().(holdDriver), namespace: b.Namespace, inMessage: e.inMessage}
-		left = append(left, c.run(ctx)...)
+		survey.left = append(survey.left, c.run(ctx, checked)...)
 	}
-	return []holdAnswer{{Leftovers: left}}
+	return []holdAnswer{{Leftovers: survey.left}}
 }
 
-// withHoldsOfParked adds the hold that belongs to each parked queue. A server that watches no queues, and has stored
-// nothing yet, knows of a hold in no other way.
-func (s *planScheduler) withHoldsOfParked(all []queueToCheck) []queueToCheck {
-	survey := brokerSurvey{queues: slices.Clone(all)}
-	for _, q := range all {
+// addListed adds the failure queues that a broker has now. The database knows only those that a server takes or
+// watches, and those that had messages at its last scan.
+func (s *brokerSurvey) addListed(ctx context.Context, b *Broker) {
+	if b.FailureQueues == nil {
+		return
+	}
+	listed, err := b.FailureQueues(ctx)
+	if err != nil && !errors.Is(err, queues.ErrNoList) { // without a list, the last scan has said whether it lacks any
+		s.addUnlisted(b.Name)
+	}
+	for _, q := range listed {
+		found := queueToCheck{Source: Source{b.Name, q.Name}, Kind: leftFailed, Count: int64(q.Messages), MayBeLive: q.Doubtful()}
+		switch q.Role {
+		case queues.RoleRetry:
+			found.Kind, found.DelayQueues = leftRetrying, []string{q.Name}
+		case queues.RoleHold:
+			if len(q.Sources) == 0 {
+				continue // see addHoldsOfParked
+			}
+			found.Kind, found.Queue = leftHeld, q.Sources[0]
+		default:
+		}
+		s.add(found)
+	}
+}
+
+// addHoldsOfParked adds the hold that belongs to each parked queue. Not every broker lists its holds.
+func (s *brokerSurvey) addHoldsOfParked(brokers map[string]*Broker) {
+	for _, q := range s.queues {
 		if source := queuename.Source(q.Queue); q.Kind == leftFailed && source != "" {
-			if parked, _ := s.brokers[q.Broker].unwrapped().(holdDriver).ParkedPlace(source); parked == q.Queue {
-				survey.add(queueToCheck{Source: Source{q.Broker, source}, Kind: leftHeld})
+			if parked, _ := brokers[q.Broker].unwrapped().(holdDriver).ParkedPlace(source); parked == q.Queue {
+				s.add(queueToCheck{Source: Source{q.Broker, source}, Kind: leftHeld})
 			}
 		}
 	}
-	return slices.Concat(survey.queues[len(all):], all)
 }
 
 // This section reads the queues. It moves no message, and makes no read that has a side effect.
@@ -332,7 +367,8 @@ func (f *queueFindings) skip(n int64, why string) {
 	f.cause = unchecked.JoinCauses(f.cause, sanitize(why, maxLine))
 }
 
-func (c *queueChecker) run(ctx context.Context) (left []Leftover) {
+// run skips the queues that are in checked, and adds the others: a delay queue may be listed by itself and by its source.
+func (c *queueChecker) run(ctx context.Context, checked map[Source]bool) (left []Leftover) {
 	names := []string{c.Queue}
 	switch c.Kind {
 	case leftHeld:
@@ -343,6 +379,10 @@ func (c *queueChecker) run(ctx context.Context) (left []Leftover) {
 		}
 	}
 	for _, name := range names {
+		if checked[Source{c.Broker, name}] {
+			continue
+		}
+		checked[Source{c.Broker, name}] = true
 		found := c.check(ctx, name)
 		left = append(left, c.describeMatches(name, &found)...)
 		// Retries that a broker can neither show nor count are like its live work: nothing tells when there are none.

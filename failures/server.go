@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -284,6 +285,10 @@ type Broker struct {
 
 	// Releases returns the release of each consumer of a queue, or "" for one that names none. It may be nil.
 	Releases func(ctx context.Context, queue string) ([]string, error)
+
+	// FailureQueues lists the broker's failure queues anew, also those that the server does not take or watch. An erasure
+	// checks them all. It may be nil.
+	FailureQueues func(ctx context.Context) ([]queues.FailureQueue, error)
 
 	// MissingHint returns a text to append to the error about one of Queues that does not exist. It may be nil.
 	MissingHint func(queue string) string

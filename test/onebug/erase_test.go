@@ -63,6 +63,31 @@ func TestEraseOnRabbitMQFindsARetry(t *testing.T) {
 	c.awaitErasure("1 retrying message .* has the value")
 }
 
+func TestEraseOnRabbitMQChecksAQueueThatServeDoesNotKnow(t *testing.T) {
+	t.Parallel()
+	eraseBesideNewQueue(newCell(t, newRabbitMQQueue(t, testenv.Need(t, "rabbitmq4"))), "mail")
+}
+
+func TestEraseOnJetStreamChecksAQueueThatServeDoesNotKnow(t *testing.T) {
+	t.Parallel()
+	eraseBesideNewQueue(newCell(t, newJetStreamQueue(t)), "mail/send")
+}
+
+// eraseBesideNewQueue holds the value in a queue that serve was not given, and that is younger than its last scan.
+func eraseBesideNewQueue(c *cell, queue string) {
+	c.hasStore = true
+	c.startService()
+	c.startServe()
+	c.poll("the erasure is complete", func() (string, bool) {
+		out, code := c.erase("1", "--yes")
+		return out, code == 0
+	})
+	c.stageNeighbour(queue)
+	if out, code := c.erase("1", "--yes"); code == 0 || !isLeft(out, queue+".hold") {
+		c.Errorf("the erasure has ended with %d:\n%s", code, out)
+	}
+}
+
 func (c *cell) stageHeldInPlace() {
 	c.hasStore = true
 	c.startService(func(conf *holdfast.ConsumerConfig) {

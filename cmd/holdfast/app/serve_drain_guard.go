@@ -199,6 +199,10 @@ func (g *drainGuard) catalog() *queues.Catalog {
 
 func (g *drainGuard) newCatalog() *queues.Catalog { return g.served.catalog(g.broker, topologyTimeout) }
 
+func (g *drainGuard) listFailureQueues(ctx context.Context) ([]queues.FailureQueue, error) {
+	return g.newCatalog().FailureQueues(ctx)
+}
+
 // useCatalog replaces the cached catalog, which may not have the queues that a scan has just found.
 func (g *drainGuard) useCatalog(c *queues.Catalog) {
 	g.mu.Lock()

@@ -219,6 +219,7 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
 	out.NoReceipts = !svc.Config.needsReceipts()
 	out.Drain = b.guard.drain
+	out.FailureQueues = b.guard.listFailureQueues
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
 	b.useFullNames(ctx, opened)

@@ -21,6 +21,12 @@ func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 	return slices.DeleteFunc(slices.Clone(listed), needsNoPerson), err
 }
 
+// FailureQueues is [Catalog.Known] with the holds and the delay queues.
+func (c *Catalog) FailureQueues(ctx context.Context) ([]FailureQueue, error) {
+	listed, err := c.list(ctx)
+	return slices.DeleteFunc(slices.Clone(listed), func(q FailureQueue) bool { return q.Role == "" }), err
+}
+
 // KnownOf replaces [Catalog.Known] on a broker that cannot list its queues. For each of the given work queues
 // (sources), it returns Holdfast's parked queue, and the dead-letter queue that the work queue's settings name. It
 // leaves out those that the broker reports as missing. If the broker fails to answer, the queue is included.

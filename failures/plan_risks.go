@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -275,14 +276,31 @@ func (e *planExecutor) checkTargets(ctx context.Context) error {
 		}
 		targets[i].Seen = seen
 	}
-	return e.db.write(ctx, "checking the queues of a plan", func(t *tx) error {
+	var slowLookup error
+	err := e.db.write(ctx, "checking the queues of a plan", func(t *tx) error {
 		p, err := findPlan(t, e.id)
-		if err == nil && p.needsTargetCheck() {
+		if err != nil || !p.needsTargetCheck() {
+			return err
+		}
+		if slowLookup = e.lookupToRepeat(p, targets); slowLookup == nil {
 			p.stopIfRefused(t, targets)
 			p.save(t)
 		}
-		return err
+		return nil
 	})
+	e.stopErr = cmp.Or(e.stopErr, slowLookup)
+	return err
+}
+
+// lookupToRepeat returns an error if a target's limits are unknown only because its broker was slow. A busy moment
+// should not stop a plan until a person comes. A plan on a temporary copy never tries again by itself.
+func (e *planExecutor) lookupToRepeat(p *planRecord, targets []Target) error {
+	i := slices.IndexFunc(targets, func(target Target) bool { return target.Seen.Rules.TimedOut })
+	if i < 0 || !e.publisher.sender.fromStore() || slices.Contains(p.move().Accepted, queues.UnknownLimits) {
+		return nil
+	}
+	return fmt.Errorf("the limits of %s were not read in time. To go on without them, pause the plan, and start it with the risk %q",
+		targets[i].Queue, queues.UnknownLimits)
 }
 
 // stopIfRefused stops the plan if a risk at one of the polled targets is a refusal, or if nobody has accepted an

@@ -70,3 +70,21 @@ func TestPlan_sends_nothing_before_it_has_seen_its_target(t *testing.T) {
 		equal(s, "the queue's length", len(s.broker.Messages("orders")), 0)
 	})
 }
+
+func TestPlan_waits_for_a_slow_lookup_of_limits_and_sends_nothing_meanwhile(t *testing.T) {
+	withBrokerEnv(t, 3, func(s *brokerEnv) {
+		var isFast atomic.Bool
+		s.config.Brokers[0].Rules = func(context.Context, string) failures.QueueRules {
+			if isFast.Load() {
+				return failures.QueueRules{}
+			}
+			return failures.QueueRules{Unknown: "context deadline exceeded", TimedOut: true}
+		}
+		s.serve()
+		id := s.start(failures.Request{Kind: failures.Replay})
+		equal(s, "sent", s.awaitNote(id, "were not read in time").Fates[failures.Sent], 0)
+		isFast.Store(true)
+		s.consume(succeed)
+		s.awaitStage(id, failures.Finished)
+	})
+}

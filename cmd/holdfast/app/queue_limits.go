@@ -63,7 +63,7 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
 			return queues.Rules{Unknown: managementurl.NotFound, Unsettled: true}
 		case err != nil:
-			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
+			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true, TimedOut: ctx.Err() != nil}
 		}
 		rules := limitsOf(q.InForce())
 		rules.Unsettled = q.Messages > 0
@@ -149,6 +149,7 @@ func SurveyRules(b Broker) queues.RulesFunc {
 		// errors are expected.
 		if err != nil && !errors.Is(err, broker.ErrMissing) && !errors.Is(err, broker.ErrConfig) {
 			rules.Unknown = err.Error()
+			rules.TimedOut = errors.Is(err, context.DeadlineExceeded)
 		}
 		return rules
 	}

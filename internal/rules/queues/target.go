@@ -92,6 +92,9 @@ type Rules struct {
 	// as RabbitMQ's management API, so that even a move other than a replay needs a confirmation without them.
 	Unknown  string `json:"unknown,omitempty"`
 	Required bool   `json:"required,omitempty"`
+
+	// TimedOut says that Unknown is only a lookup that took too long, so that another may succeed.
+	TimedOut bool `json:"-"`
 }
 
 // DropsOldest reports whether a copy may push another message out.

@@ -36,10 +36,19 @@ func TestEraseByFieldLeavesOtherUsesOfTheValue(t *testing.T) {
 	b.checkAccessibility()
 	b.click("Erase for good")
 	b.awaitText("Erased 2 messages")
-	ada.want(http.StatusOK, "GET api/v1/audit", "*** has left", "!42 has left", "ticket 42")
-	ada.want(http.StatusOK, "GET api/v1/plans/1", "*** has left", "!42 has left")
+	// The field is hidden, so the reason was masked when it was typed.
+	ada.want(http.StatusOK, "GET api/v1/audit", "(hidden) has left", "!42 has left", "ticket 42")
+	ada.want(http.StatusOK, "GET api/v1/plans/1", "(hidden) has left", "!42 has left")
 	ada.want(http.StatusOK, "GET api/v1/failures/"+broker.Fingerprint("customer 42 is blocked"), `"(hidden)":1`, `!"42"`) // the group never had the value
 	ada.want(http.StatusOK, "GET api/v1/failures/"+broker.Fingerprint("shelf 42 is empty"), `"42":1`)
+
+	b.click("Erase data")
+	b.fill("field", "body.shelf")
+	b.submit("value", "42")
+	b.click("Erase for good")
+	b.awaitText("Erased 1 message")
+	ada.want(http.StatusOK, "GET api/v1/audit", "ticket ***", "!ticket 42")
+	ada.want(http.StatusOK, "GET api/v1/plans/2", "ticket ***", "!ticket 42")
 }
 
 func TestEraseSaysThatAHeldMessageStays(t *testing.T) {

@@ -113,15 +113,19 @@ func (s Summarizer) addSample(ctx context.Context, summary *Summary, q queues.Fa
 	if q.Role != queues.RoleDead {
 		return count
 	}
+	return s.countOwnDeadLetters(ctx, summary, place, count, &read, outcome.Elsewhere+outcome.Unknown)
+}
 
-	// A dead-letter queue may also have live work, and the failures of other sources.
+// countOwnDeadLetters corrects the count of a dead-letter queue, which may also have live work, and the failures of
+// other sources. ofOthers is how many of those the sample has met.
+func (s Summarizer) countOwnDeadLetters(ctx context.Context, summary *Summary, place triage.Place, count QueueCount, read *sample, ofOthers int) QueueCount {
 	count.Read += read.Count // count.Read already has the messages that are in a store.
-	notFailuresOfSource := count.Live + outcome.Elsewhere + outcome.Unknown
+	notFailuresOfSource := count.Live + ofOthers
 	count.Messages = max(count.Messages-notFailuresOfSource, count.Read)
 	if takesWholeQueue(place) {
 		return count
 	}
-	count, unnamed := s.Queues.NarrowCount(ctx, count, q.Name, summary.Queue, read.origins)
+	count, unnamed := s.Queues.NarrowCount(ctx, count, place.Queue, summary.Queue, read.origins)
 	summary.Unnamed = append(summary.Unnamed, unnamed...)
 	return count
 }

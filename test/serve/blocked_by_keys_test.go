@@ -67,7 +67,7 @@ func TestQueue_says_when_one_key_fills_the_prefetch(t *testing.T) {
 
 	testenv.Eventually(t, patience, "health says so", func() bool { return full.Check().Reason == health.BlockedByKeys })
 	newWatchSite(t, env...).Run(testenv.ExitOK, []string{"queue", "full"}, "wait for their key", "!anna") // without serve, it can only suggest that
-	newWatchSite(t, env...).Run(testenv.ExitOK, []string{"parked", "full"}, "keep an order", "!no failed messages")
+	newWatchSite(t, env...).Run(testenv.ExitOK, []string{"parked", "full", "--no-store"}, "keep an order", "!no failed messages")
 	serve.await("/api/v1/queue?broker=default&queue=full", "leave no room for other keys in 1 of 1 replica")
 	s.Run(testenv.ExitOK, []string{"queue", "full"}, "stuck (due)", "blocked by keys", "A restart does not help", "!anna")
 	s.Run(testenv.ExitOK, []string{"queue", "roomy"}, "!leave no room", "!blocked by keys")

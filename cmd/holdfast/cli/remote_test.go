@@ -80,7 +80,7 @@ func TestRemote_hidden_values_stay_hidden_and_are_kept(t *testing.T) {
 	})
 	o.storeFailures()
 	for _, line := range []string{"show 1", "show 1 --body", "show 1 --output json", "messages --columns body,header.customer", "groups", "export 1 --without-hidden", "edit 1 --set-header a=b --dry-run"} {
-		o.wantUnsaid(o.runLine(line, cmdutil.ExitOK), "4111", "Meyerhofer", "NDExMS0y", "eyJjYXJkIjoiNDEx")
+		o.wantUnsaid(o.runLine(line, cmdutil.ExitOK), "4111-", "Meyerhofer", "NDExMS0y", "eyJjYXJkIjoiNDEx")
 	}
 	o.runLine("show 1", cmdutil.ExitOK, fmt.Sprint("serial: ", 1<<62+1), "To reveal them, open "+o.console.url+"/messages/1")
 	o.runLine("export 1 --without-hidden", cmdutil.ExitOK, "left hidden values out of 1 message")
@@ -98,7 +98,7 @@ func TestRemote_hidden_values_stay_hidden_and_are_kept(t *testing.T) {
 func TestRemote_an_edit_keeps_the_encoding(t *testing.T) {
 	o := newConsoleFixture(t)
 	o.must(o.store.SetPolicy(t.Context(), failures.Policy{Hide: failures.Hiding{Fields: []string{"card"}}}, failures.Act{By: "admin"}))
-	for i, body := range []string{`{"qty":1}`, `{"card":"4111","qty":1}`, `{"card":"4111","qty":1}`} {
+	for i, body := range []string{`{"qty":1}`, `{"card":"4111-2222","qty":1}`, `{"card":"4111-2222","qty":1}`} {
 		var packed bytes.Buffer
 		w := gzip.NewWriter(&packed)
 		fmt.Fprint(w, body)
@@ -106,9 +106,9 @@ func TestRemote_an_edit_keeps_the_encoding(t *testing.T) {
 		o.park("orders.parked", fmt.Sprint("packed-", i), func(_ *broker.Capture, m *broker.Message) { m.Body, m.ContentEncoding = packed.Bytes(), "gzip" })
 	}
 	o.storeFailures()
-	o.wantUnsaid(o.runLine("show 2", cmdutil.ExitOK, `"qty"`), "4111", "not decoded")
+	o.wantUnsaid(o.runLine("show 2", cmdutil.ExitOK, `"qty"`), "4111-2222", "not decoded")
 	for i, c := range []struct{ flags, want string }{
-		{"--body -", `{"qty":2}`}, {"--body -", `{"qty":2}`}, {"--set-header a=b", `{"card":"4111","qty":1}`},
+		{"--body -", `{"qty":2}`}, {"--body -", `{"qty":2}`}, {"--set-header a=b", `{"card":"4111-2222","qty":1}`},
 	} {
 		o.want(o.runWith(c.want, strings.Fields(fmt.Sprintf("plan new number:%d --why x %s", i+1, c.flags))...), cmdutil.ExitOK)
 		p, err := o.store.Plans.Get(t.Context(), int64(i+1))

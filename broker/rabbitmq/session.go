@@ -62,6 +62,8 @@ type session struct {
 	lock    consumerLock // the lock on the broker that decides which
 	standby *standby     // set while this session waits for that lock
 
+	turn turnLease // see ConfirmTurn
+
 	idleProbes atomic.Int64  // consecutive probes in which a replicated queue sent nothing, despite room for it
 	latestTag  atomic.Uint64 // the tag of the last delivery
 	awaitedTag atomic.Uint64 // the delivery tag that Receive waits for; if above latestTag, it counts as waiting
@@ -127,7 +129,7 @@ func newSession(ctx context.Context, b *Broker, conns connPair, sub broker.Subsc
 	s.returnRoute.session = s
 	s.lock = consumerLock{session: s, dead: deadHolders{session: s}}
 	s.ctx, s.cancel = context.WithCancel(b.ctx)
-	s.acks = newAcker(ch, ackWriteTimeout(c, ackTimeout), s.ackFailed)
+	s.acks = newAcker(ch, ackWriteTimeout(c, ackTimeout), s.requestFailed)
 	// A late confirm drops the connection, so move this queue to spare ones, where it does not disturb the others.
 	policy := copyErrorPolicy{onUnconfirmed: func() { b.pool.isolate(sub.Queue) }}
 	s.copies = newPublisher(s.ctx, conns.publish, policy, s.notify, s.end)
@@ -288,8 +290,17 @@ func (s *session) withChannelLock(ctx context.Context, request func() error) err
 	}
 }
 
-// ackFailed ends the session, unless the channel is closed: then watch is about to end it with the broker's reason.
-func (s *session) ackFailed(err error) {
+// pingChannel makes a request that changes nothing, by repeating basic.qos. It waits for the answer even if the session
+// ends, since the channel takes no other request until then. The caller holds channelLock.
+func (s *session) pingChannel() error {
+	s.mu.Lock()
+	prefetch := max(s.prefetch, 1) // any value is harmless: each new consumer sets its own
+	s.mu.Unlock()
+	return callErr(context.WithoutCancel(s.ctx), s.conn, func() error { return s.ch.Qos(prefetch, noByteLimit, perConsumer) })
+}
+
+// requestFailed ends the session, unless the channel is closed: then watch is about to end it with the broker's reason.
+func (s *session) requestFailed(err error) {
 	if !s.ch.IsClosed() {
 		s.end(err)
 	}

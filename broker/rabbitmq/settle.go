@@ -126,7 +126,7 @@ func (d requeuedDelivery) onSettled(err error, done func(error)) {
 }
 
 // afterBrokerRead calls notify when the broker has read all that was written on the channel. The answer to any request
-// proves that, so it repeats basic.qos. One request serves all waiting callers.
+// proves that. One request serves all waiting callers.
 func (s *session) afterBrokerRead(notify func(error)) {
 	s.mu.Lock()
 	s.syncWaiters = append(s.syncWaiters, notify)
@@ -142,9 +142,8 @@ func (s *session) afterBrokerRead(notify func(error)) {
 			s.mu.Lock()
 			waiters = s.syncWaiters
 			s.syncWaiters = nil
-			prefetch := max(s.prefetch, 1) // any value is harmless: each new consumer sets its own
 			s.mu.Unlock()
-			return callErr(context.WithoutCancel(s.ctx), s.conn, func() error { return s.ch.Qos(prefetch, noByteLimit, perConsumer) })
+			return s.pingChannel()
 		})
 		for _, notify := range waiters {
 			notify(err)

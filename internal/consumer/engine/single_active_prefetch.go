@@ -12,12 +12,13 @@ import (
 )
 
 // A single active consumer that takes one message at a time waits a round trip for each. This file lets it prefetch,
-// where the driver supports that. Two rules keep that safe:
+// where the driver supports that. Three rules keep that safe:
 //
 //   - A session that prefetches does not pause or requeue, since the next consumer would overtake its messages. It
 //     ends instead, which returns them all in one step, in their order, and counts a crash for each.
 //   - Only messages that were never delivered are prefetched. A session starts without a prefetch, and waits for its
 //     turn without one. So no message gets more than one such count, whatever crashes and deploys follow.
+//   - A prefetched message starts only while the queue is known to be ours: see dispatcher.confirmTurn.
 
 // maxRaisedPrefetchWait is how long a full prefetch may take to be handled. Slower handlers would gain little.
 const maxRaisedPrefetchWait = 10 * time.Second

@@ -236,6 +236,7 @@ func (s *strictDispatcher) start(ctx context.Context, m *strictMessage, probe bo
 
 // admitAndRun starts the handler for j in slot. If j must not run, as when it has too many crashes, it frees the slot.
 func (s *strictDispatcher) admitAndRun(ctx context.Context, j *job, attempt *attemptDelivery, slot *handlerSlot) {
+	s.base.confirmTurn()
 	if j.delivery.Lapsed() { // the broker has taken it back
 		s.consumer.slots.Free <- slot
 		j.recordFate(broker.FateRelease) // counts it as given back, and frees its key or ends the session

@@ -45,6 +45,14 @@ type PrefetchRaiser interface {
 	RaisePrefetch(ctx context.Context, prefetch int) error
 }
 
+// TurnConfirmer is a session whose source passes to the next consumer when the broker loses the connection, which the
+// session may notice much later.
+type TurnConfirmer interface {
+	// ConfirmTurn returns once the broker is known to have had the session a moment ago. Otherwise it ends the session, at
+	// the latest with ctx, so that its deliveries have lapsed.
+	ConfirmTurn(ctx context.Context)
+}
+
 // AckBatcher is a session whose acknowledgements wait a moment for others.
 type AckBatcher interface {
 	// FlushAcks ends that wait for the deliveries that are settled. It does not block.

@@ -31,6 +31,9 @@ const (
 	fleetBacklog = 250
 )
 
+// turnLeaseTime is how long after a lost connection the manual allows a message to start.
+const turnLeaseTime = 100 * time.Millisecond
+
 // fleet is the replicas of a service that consumes the numbered messages of "orders", a queue with a single active
 // consumer.
 type fleet struct {
@@ -228,6 +231,58 @@ func TestSingleActive_survives_a_cut_while_it_raises_the_prefetch(t *testing.T) 
 				p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
 			}
 			closeSession(p, next)
+		}
+	})
+}
+
+// The broker loses the connection behind a load balancer that does not tell the replica, whose handler is busy meanwhile.
+func TestSingleActive_runs_no_prefetched_message_after_a_silent_loss(t *testing.T) {
+	t.Parallel()
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		for name, strict := range map[string]bool{"plain": false, "strict": true} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				p := newFixture(t, r)
+				p.declareWith("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+				p.fill("orders", fleetBacklog)
+				farSide, behindBalancer := faultproxy.Before(t, p.url)
+				balancer, through := faultproxy.Before(t, behindBalancer)
+				start := func(url string, handle func(n int)) *runningWorker {
+					return p.runWorker(func(o holdfast.Observer) (worker, error) {
+						return holdfast.NewConsumer(p.open(func(c *rabbitmq.Config) { c.URL = url }), holdfast.ConsumerConfig{
+							Queue: "orders", StrictOrder: strict, Observer: o,
+							Handler: func(_ context.Context, m *holdfast.Message) error {
+								n, _ := strconv.Atoi(string(m.Body))
+								handle(n)
+								return nil
+							},
+						})
+					})
+				}
+				var lastOfOld, lastOfNext atomic.Int64
+				overtaken := make(chan struct{})
+				release := sync.OnceFunc(func() { close(overtaken) })
+				defer release()
+				old := start(through, func(n int) {
+					lastOfOld.Store(int64(n))
+					if n == firstFault {
+						<-overtaken
+					}
+				})
+				testenv.Eventually(t, 3*waitTimeout, "the old replica is busy", func() bool { return lastOfOld.Load() == firstFault })
+				leaseEnd := time.After(turnLeaseTime)
+				balancer.Freeze(true)
+				defer balancer.Reset()
+				farSide.Cut()
+				start(p.url, func(n int) { lastOfNext.Store(int64(n)) })
+				testenv.Eventually(t, 3*waitTimeout, "the next replica has finished", func() bool { return lastOfNext.Load() == fleetBacklog-1 })
+				<-leaseEnd
+				release()
+				testenv.Eventually(t, 3*waitTimeout, "the old replica has noticed", func() bool { return len(old.of(holdfast.EventDetached)) > 0 })
+				if n := lastOfOld.Load(); n != firstFault {
+					t.Errorf("the old replica ran the messages %d to %d after newer ones", firstFault+1, n)
+				}
+			})
 		}
 	})
 }

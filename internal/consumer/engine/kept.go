@@ -164,6 +164,7 @@ func (m *keptMessage) nextAttempt() *job {
 	if !j.facts.BrokerCounts { // a broker that counts deliveries as attempts has no separate count of crashes
 		next.driverFacts.Crashes = c.Crashes
 	}
+	next.wasHeldHere = m.planned.Fate == broker.FateHold
 	next.facts = j.session.factsOf(&d.message, &next.driverFacts)
 	next.facts.KeepsPlace = j.facts.KeepsPlace
 	next.facts.CanKeep = j.facts.CanKeep

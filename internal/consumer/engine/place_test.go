@@ -415,6 +415,24 @@ func TestPlace_a_wait_that_was_asked_for_is_not_cut_short(t *testing.T) {
 	})
 }
 
+func TestPlace_the_end_of_a_hold_is_reported_once(t *testing.T) {
+	eachOrderedSource(t, func(s *orderScene) {
+		s.failWith(holdfast.Hold(errDatabaseDown))
+		s.start()
+		s.send(1, "a")
+		s.advance(time.Minute) // it runs early several times
+		if n := s.count(holdfast.EventHoldEnded); n != 0 {
+			s.Errorf("%d holds have ended too soon", n)
+		}
+		s.failWith(nil)
+		s.advance(time.Minute)
+		s.wantAllInOrder()
+		if held, ended := s.count(holdfast.EventHeld), s.count(holdfast.EventHoldEnded); held != 1 || ended != 1 {
+			s.Errorf("%d holds have begun, and %d have ended", held, ended)
+		}
+	})
+}
+
 func TestPlace_is_given_up_well_before_the_brokers_limit(t *testing.T) {
 	eachOrderedSource(t, func(s *orderScene) {
 		s.failWith(holdfast.Hold(errDatabaseDown), "a-1")

@@ -253,6 +253,9 @@ var fateLeavesCopy = [len(fateEvents)]bool{broker.FateDelay: true, broker.FateHo
 
 // emitFate reports the outcome as an event, and ends the attempt's span with it.
 func (j *job) emitFate() {
+	if j.wasHeldHere && j.facts.Try > 0 { // only an outcome shows that an early run has ended the hold
+		j.session.consumer.emit(Event{Kind: EventHoldEnded, CaptureID: j.driverFacts.Capture.ID})
+	}
 	if !j.session.consumer.hooks.Wants(fateEvents[j.decision.Fate]) && j.span == (attemptSpan{}) {
 		return // neither an observer nor a tracer would see it
 	}

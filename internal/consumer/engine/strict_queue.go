@@ -311,6 +311,7 @@ func (m *strictMessage) newAttempt() (*job, *attemptDelivery) {
 		if m.hasRunHere() {
 			j.driverFacts.Crashes = c.Crashes
 		}
+		j.wasHeldHere = m.retry.held || m.retry.isPostponed
 		j.driverFacts.FailedAlone, j.driverFacts.IsEarly = m.retry.failedAlone, false
 		j.facts = j.session.factsOf(&d.message, &j.driverFacts)
 	}

@@ -117,6 +117,10 @@ type Env struct {
 	// Unordered says that the broker may deliver messages in any order. Cases then sort what they received.
 	Unordered bool
 
+	// WaitsInPlace says that Publish gives each message an ordering key, and that a failed one then waits in the consumer
+	// without a note on the broker. Of its counts, a restart keeps only what the broker itself counts.
+	WaitsInPlace bool
+
 	// Starves says that the broker itself may pass over a waiting message for as long as newer ones arrive. The suite
 	// then does not check that every message gets its turn, and repeats a scan that has missed one.
 	Starves bool

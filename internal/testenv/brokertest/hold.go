@@ -147,7 +147,9 @@ func holdSurvives(s *fixture) {
 	first.awaitEvents(holdfast.EventHeld, 1)
 	first.stop()
 	second := s.startConsumer(s.openClient(), succeed)
-	if m := second.awaitCalls(1)[0].message; m.Lap == 0 || m.Attempt > s.attemptAfterRedeliveries(1) {
+	m := second.awaitCalls(1)[0].message
+	hasLostLap := m.Lap == 0 && !s.env.WaitsInPlace
+	if hasLostLap || m.Attempt > s.attemptAfterRedeliveries(1) {
 		s.Errorf("lap %d, attempt %d", m.Lap, m.Attempt)
 	}
 	second.awaitEvents(holdfast.EventDone, 1)

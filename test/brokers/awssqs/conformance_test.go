@@ -108,6 +108,7 @@ func env(name string, s *testEnv) brokertest.Env {
 		Cut:             s.cut,
 		NewLimitedQueue: s.newLimitedQueue,
 		Unordered:       true, // each message has a group of its own
+		WaitsInPlace:    s.fifo,
 		BlindConsumers:  true,
 		AssignsIDs:      true,
 		OpenWay:         true,

@@ -98,6 +98,7 @@ func env(s *testEnv) brokertest.Env {
 		Added:          []string{driver.HeaderMessageID},
 		AssignsIDs:     true,
 		Unordered:      true,
+		WaitsInPlace:   s.ordering,
 		LargestHeaders: largest(),
 		Headers:        map[string]any{"text": "naïve – 漢字 – 🎈", "empty": ""},
 		Without: map[string]string{

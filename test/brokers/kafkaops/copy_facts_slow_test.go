@@ -25,7 +25,11 @@ var replayers = map[string]func(s *site, reason string){
 	"plan": func(s *site, reason string) {
 		s.serve("dead_letters: [$T-dlt]", 3)
 		s.run(testenv.ExitOK, "plan new queue:$Q --why fixed --no-trial")
-		s.run(testenv.ExitOK, "plan start 1 --yes")
+		code := testenv.ExitOK
+		if reason == "superseded" { // the command knows that before serve does
+			code = testenv.ExitIncomplete
+		}
+		s.run(code, "plan start 1 --yes")
 		s.eventually("the plan gives the reason", func() bool {
 			plan, _ := s.try("plan show 1")
 			messages, _ := s.try("plan show 1 --troubled")

@@ -140,7 +140,7 @@ func createOnKafka(r *run) {
 		ends, err := admin.ListEndOffsets(r.t.Context(), r.destinations()...)
 		return err == nil && ends.Error() == nil
 	})
-	r.declare(server.URL, strings.Join(r.destinations(), ",")+"/"+r.name)
+	r.declare(server.URL+r.urlQuery, strings.Join(r.destinations(), ",")+"/"+r.name)
 	own := strings.TrimSuffix(r.driver.HoldPlace(r.config.Queue), "hold")
 	r.t.Cleanup(func() {
 		_, err := admin.DeleteTopics(context.Background(), append(r.destinations(), own+"retry", own+"hold", own+"parked")...)

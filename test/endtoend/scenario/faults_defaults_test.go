@@ -16,6 +16,7 @@ const (
 	// What the manual promises on defaults.
 	defaultAttempts        = 5
 	defaultRetryTime       = 131 * time.Second
+	earlyRunInterval       = 10 * time.Second
 	samplesPerProcess      = 3
 	failedCallsOfBadDeploy = 1500
 
@@ -78,12 +79,18 @@ func outageWithTraffic(every time.Duration) fault {
 			}
 			return
 		}
-		holdsBegun := int((ended.Sub(began)-defaultRetryTime)/holdOnDefaults) + 1
-		if most < defaultAttempts || most > defaultAttempts+holdsBegun {
-			r.t.Errorf("want %d failed calls for one event, and at most %d more for its holds", defaultAttempts, holdsBegun)
+		// An event that waits in its place also runs early. It is never a sample, which the rest of its key would pass.
+		waitsInPlace := r.is("broker=kafka queue!=unordered")
+		heldFor := ended.Sub(began) - defaultRetryTime
+		heldCalls := int(heldFor/holdOnDefaults) + 1
+		if waitsInPlace {
+			heldCalls += int(heldFor/earlyRunInterval) + 1
 		}
-		if len(parked) == 0 {
-			r.t.Error("no sample shows the error")
+		if most < defaultAttempts || most > defaultAttempts+heldCalls {
+			r.t.Errorf("want %d failed calls for one event, and at most %d more for its holds", defaultAttempts, heldCalls)
+		}
+		if hasSample := len(parked) > 0; hasSample == waitsInPlace {
+			r.t.Errorf("%d samples are parked", len(parked))
 		}
 	}
 }

@@ -27,7 +27,7 @@ type plan struct {
 	existingQueue string // its type on RabbitMQ; empty if Holdfast declares the queue
 	limitsHold    bool   // a policy deletes each message that goes back into the hold queue
 	moreTopics    int    // on Kafka, beside the first
-	urlQuery      string // on RabbitMQ
+	urlQuery      string // on RabbitMQ and Kafka
 	source        func(*run) (send func([]event))
 	replicas      int
 	faults        []fault

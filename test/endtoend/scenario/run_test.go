@@ -213,16 +213,21 @@ func (r *run) gather(parked, aside []event) {
 // fixAndReplay follows the manual: first the parked messages, then those set aside until none is left. Each replay
 // closes at least one gap of each account.
 func (r *run) fixAndReplay() {
+	replay := []string{"replay", r.config.Queue, "--malformed"}
+	if r.is("broker=kafka") { // later events have passed the parked ones, and the judge knows what that may cost
+		replay = append(replay, "--accept-risk", "superseded")
+	}
+	if r.is("inbox=sequence") {
+		replay = append(replay, "--wait")
+	}
 	for range 2 * r.sentEvents / accounts {
 		parked, aside := r.awaitOutcomes()
 		r.db.exec("UPDATE sent SET fixed = true")
 		switch {
 		case r.timedOut:
 			return
-		case len(parked) > 0 && r.is("inbox=sequence"):
-			r.operate("replay", r.config.Queue, "--malformed", "--wait")
 		case len(parked) > 0:
-			r.operate("replay", r.config.Queue, "--malformed")
+			r.operate(replay...)
 		case len(aside) > 0:
 			r.operate("setaside", "replay", "--consumer", consumerName)
 		default:

@@ -61,15 +61,16 @@ var withDefaults = []string{
 }
 
 // withBadEvents also keep the defaults. They begin with a backlog, which the others would leave no processor for.
+// Each of the few accounts gets a bad event, so with Kafka's order of keys, all healthy ones would rightly wait.
 var withBadEvents = []string{
 	"broker=jetstream,runtime=go,inbox=sql,errors=plain,fault=bad-burst",
-	"broker=kafka,runtime=http,inbox=sql,errors=plain,fault=bad-burst",
+	"broker=kafka,queue=unordered,runtime=http,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=rabbitmq,runtime=python,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=kafka,runtime=http,inbox=sql,errors=plain,fault=parked-burst",
 	"broker=rabbitmq,runtime=python,inbox=sql,errors=plain,fault=malformed-burst",
 	"broker=jetstream,runtime=node,batch=separate,inbox=sql,errors=plain,fault=parked-burst",
-	"broker=kafka,runtime=go,inbox=sql,errors=plain,fault=poison",
+	"broker=kafka,queue=unordered,runtime=go,inbox=sql,errors=plain,fault=poison",
 	"broker=jetstream,runtime=http,inbox=sql,errors=plain,fault=poison",
 	"broker=jetstream,runtime=python,inbox=sql,errors=plain,fault=poison",
 	"broker=rabbitmq,runtime=node,inbox=sql,errors=plain,fault=poison",

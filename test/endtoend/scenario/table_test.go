@@ -115,6 +115,7 @@ var dimensions = []dimension{
 var onlyByName = map[string][]value{
 	"queue": {
 		{"drops-routing-key", func(p *plan) { p.urlQuery = "?keep_routing_key=false" }},
+		{"unordered", func(p *plan) { p.urlQuery = "?ordered=false" }},
 		{"limited-hold", func(p *plan) { p.limitsHold = true }},
 	},
 	"runtime": {
@@ -189,6 +190,7 @@ var impossible = []rule{
 	{"queue=drops-routing-key broker!=rabbitmq", "only RabbitMQ has routing keys"},
 	{"queue=limited-hold broker!=rabbitmq", "only RabbitMQ has policies"},
 	{"queue=list broker!=kafka", "only Kafka has lists of topics"},
+	{"queue=unordered broker!=kafka", "only Kafka keeps the order of keys unasked"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},
 	{"replicas=3 queue=classic|existing", "Kafka has no such queues"},
@@ -235,6 +237,7 @@ var limits = []limit{
 	{innocentParked, serviceFails + "errors=plain", isSample, "consume/when-a-handler-fails.md: each process parks a few samples, so that the error shows"},
 
 	{outOfOrder, unguarded + "order=none broker!=kafka", anyEvent, "consume/order.md: nobody asked for an order"},
+	{outOfOrder, unguarded + "order=none queue=unordered", anyEvent, "brokers/kafka.md: the URL turns the order off"},
 	{outOfOrder, unguarded, wasReplayed, "consume/order.md: a replay runs after later messages"},
 	{outOfOrder, unguarded + "order!=strict", isFlawed, "consume/order.md: later messages pass a failed one that cannot wait any longer"},
 	{outOfOrder, unguarded + "order!=strict fault=long-outage", steppedAside, "consume/order.md: without a health check, a message is postponed now and then"},
@@ -253,6 +256,7 @@ var limits = []limit{
 	{outOfOrder, unguarded + "order=key broker!=kafka brake=on", anythingParked, "consume/order.md: prefetched messages come back late"},
 
 	{concurrent, "order=none broker!=kafka", anyEvent, "consume/order.md: nobody asked for an order"},
+	{concurrent, "order=none queue=unordered", anyEvent, "brokers/kafka.md: the URL turns the order off"},
 	{concurrent, "order=key broker!=kafka replicas=2", onOtherReplica, "consume/order.md: each consumer orders only what it gets"},
 	{concurrent, "fault=cut|election-kills-own-node|election-stops-own-node", wasTakenOver, "consume/order.md: a handler whose connection was lost can still be running"},
 }

@@ -39,7 +39,7 @@ var contractCases = []testCase{
 
 	// The budget is the policy's number of attempts. A native limit is the broker's own limit on deliveries.
 	{name: "a_spent_budget_parks_exactly_once", run: spentBudget, needs: all(delays)},
-	{name: "a_restart_between_deliveries_changes_no_count", run: restartsBetween, needs: all(delays), requires: keepsAttempts},
+	{name: "a_restart_between_deliveries_changes_no_count", run: restartsBetween, needs: all(delays)},
 	{name: "two_consumers_spend_one_budget", run: sharedBudget, needs: all(delays)},
 	{name: "a_foreign_count_is_not_believed", run: foreignCount},
 	{name: "a_budget_below_the_native_limit_acts_first", run: budgetBeforeNativeLimit, needs: all(delays), requires: hasLimited},

@@ -87,7 +87,11 @@ func (s *fixture) exhaustBudget(n int) *testConsumer {
 // restartsBetween checks that the count survives restarts, by using a new client and consumer for each attempt. The
 // delays are long enough that a stopping consumer cannot receive the next attempt, and so skip or waste it.
 func restartsBetween(s *fixture) {
-	s.publish("a")
+	if s.env.WaitsInPlace && !s.env.Capabilities.Attempts { // only a copy can carry the count
+		s.env.PublishUnkeyed(s.T, s.queue, &broker.Message{ID: newID("a"), Body: []byte("a")})
+	} else {
+		s.publish("a")
+	}
 	longDelays := func(c *holdfast.ConsumerConfig) { c.Policy.Ladder = []time.Duration{measurableDelay, measurableDelay} }
 	var consumers []*testConsumer
 	for len(consumers) < budget {

@@ -86,6 +86,9 @@ type Env struct {
 	// messages of one key one after the other. nil where there are no keys.
 	PublishKeyed func(t *testing.T, queue, key string, m *broker.Message)
 
+	// PublishUnkeyed is Publish without an ordering key. It is required with WaitsInPlace, unless the broker counts attempts.
+	PublishUnkeyed func(t *testing.T, queue string, m *broker.Message)
+
 	// DeadLetter publishes m to a new source, and makes the broker move it to a new
 	// dead-letter queue, whose name it returns. nil where the broker moves nothing.
 	DeadLetter func(t *testing.T, m *broker.Message) (queue string)

@@ -75,10 +75,6 @@ var (
 		name: "BlindHold", met: func(e *Env) bool { return !e.BlindHold },
 		cause: Undeclared, why: "what is held cannot be looked at",
 	}
-	keepsAttempts = requirement{
-		name: "WaitsInPlace", met: func(e *Env) bool { return !e.WaitsInPlace || e.Capabilities.Attempts },
-		cause: Undeclared, why: "a message that waits in its place has its attempts only in the consumer",
-	}
 	deliversFairly = requirement{
 		name: "Starves", met: func(e *Env) bool { return !e.Starves },
 		cause: Undeclared, why: "the broker itself passes over old messages while new ones arrive",

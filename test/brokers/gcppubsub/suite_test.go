@@ -91,6 +91,7 @@ func env(s *testEnv) brokertest.Env {
 		Name: "Pub/Sub " + s.String(), Capabilities: caps,
 		Open: s.open, NewQueue: s.newQueue, RecreateQueue: s.recreateQueue, DeleteQueue: s.deleteQueue,
 		Publish: s.publish, PublishVia: s.publishVia, DeadLetter: s.deadLetter, NewLongLeaseQueue: s.newLongLeaseQueue,
+		PublishUnkeyed: func(t *testing.T, queue string, m *broker.Message) { s.send(t, queue, "", m) },
 		Parked:         func(queue string) string { return queue + "-parked" },
 		Hold:           func(queue string) string { return queue + "-hold" },
 		Cut:            s.cut,

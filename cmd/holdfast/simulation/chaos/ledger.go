@@ -109,16 +109,7 @@ func (l *ledger) update(id int, do func(*ledgerEntry)) {
 
 func (l *ledger) confirm(id int) { l.update(id, func(e *ledgerEntry) { e.confirmed = true }) }
 
-// assignKey gives most messages an ordering key, and returns it. The others are retried as copies. Neighbours share a
-// key, so that each retry could be overtaken, and keys do not recur, so that the partitions get equal work.
-func (l *ledger) assignKey(id int) (key string) {
-	const neighbours, oneWithoutKeyIn = 6, 4
-	if id%oneWithoutKeyIn != 0 {
-		key = fmt.Sprint("key", id/neighbours)
-	}
-	l.update(id, func(e *ledgerEntry) { e.key = key })
-	return key
-}
+func (l *ledger) recordKey(id int, key string) { l.update(id, func(e *ledgerEntry) { e.key = key }) }
 
 // recordCall records a [handlerCall] that a consumer has printed. The lines of two consumers can arrive in any order,
 // so the first line of a message need not be its first call. The ledger therefore allows one unmarked call, whichever

@@ -159,7 +159,8 @@ var parts = []part{
 	},
 	{
 		Name: "outbox", Title: "The outbox",
-		About: "Holdfast's relay and Watermill's forwarder each move a backlog of rows of 256 bytes from PostgreSQL to a classic queue on RabbitMQ.",
+		About: "Holdfast's relay and Watermill's forwarder each move a backlog of rows of 256 bytes from PostgreSQL to a classic queue on RabbitMQ. " +
+			"The ratio depends on the machine: on one with faster cores, it was about twice as high.",
 		AboutRowsWithoutPeer: "\"None\" is the same relay without old, published rows in its table and without ordering keys. " +
 			"The last rows time single messages beside a hindrance, such as a transaction that stays open for long (an old snapshot) or rows that no queue takes.",
 		needs: []string{"rabbitmq4", "postgres"},

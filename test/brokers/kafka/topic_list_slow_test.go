@@ -189,7 +189,8 @@ func TestPattern_runs_the_copies_of_a_topic_that_returns_with_fewer_partitions(t
 		topic := s.addTopics(1, 4)[0]
 		s.read("^" + s.topic)
 		s.start(holdfast.ConsumerConfig{Handler: failOnce, Policy: ladder(30 * time.Second)}) // the topic is back before then
-		s.publishIn(topic, 3, "keyless", 0)                                                   // so that its retry is a copy
+		keyless := &kgo.Record{Topic: topic, Partition: 3}                                    // so that its retry is a copy
+		must(s, s.cluster.client.ProduceSync(s.Context(), keyless).FirstErr())
 		s.await(holdfast.EventDelayed, 1)
 		s.cluster.deleteTopics(topic)
 		s.await(holdfast.EventAttached, 2)

@@ -162,7 +162,8 @@ func TestIdleSessionsOpenNoChannelAndShareTheirChecks(t *testing.T) {
 		}
 		probeAll()
 		got := probeAll()
-		if got["channel.open"] > 0 || got["basic.cancel"] != queues || got["exchange.declare"] > 2*(rounds+1) {
+		const own, shared = queues * rounds, rounds + 1 // each queue has its return exchange, and all have one for unrouted copies
+		if got["channel.open"] > 0 || got["basic.cancel"] != queues || got["exchange.declare"] > own+shared {
 			t.Errorf("%d rounds of probes ask %v", rounds, got)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/simulation/supervise"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // With [Config.Serve], a run also tests "holdfast serve". That server moves parked (finally failed) messages from the
@@ -25,6 +26,10 @@ const unreachableManagement = "http://nobody:nothing@127.0.0.1:0"
 
 // planAuthor is the author and reason that the store records for the run's plans.
 var planAuthor = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
+
+// acceptedRisks would stop every plan, and concern no message of a run: serve cannot read the limits of the run's own
+// queue (see unreachableManagement), and on Kafka later messages of a key pass a parked one.
+var acceptedRisks = []string{string(queues.UnknownLimits), string(queues.Superseded)}
 
 // storeServer runs holdfast serve on its own store, and makes replay plans as an operator would.
 type storeServer struct {
@@ -90,7 +95,9 @@ func (s *storeServer) startNextPlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := s.store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: "reason:exhausted", Rate: 30, Patience: 2 * time.Second}, planAuthor)
+	p, err := s.store.Plans.New(ctx, failures.Request{
+		Kind: failures.Replay, Filter: "reason:exhausted", Rate: 30, Patience: 2 * time.Second, AcceptRisks: acceptedRisks,
+	}, planAuthor)
 	if err == nil {
 		err = s.store.Plans.Start(ctx, p.ID, planAuthor)
 	}

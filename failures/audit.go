@@ -81,7 +81,13 @@ func (a Act) audit(t *tx, e Event) {
 // Record logs an action that the caller takes outside the store. Call it before you act. It sets the event's number,
 // time, actor and reason.
 func (s *Store) Record(ctx context.Context, e Event, by Act) error {
-	return by.transact(ctx, s.db, "writing the audit log", func(t *tx) error {
+	db := s.db
+	// The temporary store of [Server.NewMirror] forwards its events a second later, so a kill could leave the action
+	// without one. Only an event that refers to something in that store must begin there.
+	if e.Plan == 0 && e.Group == "" && e.Message == 0 {
+		db = db.lasting()
+	}
+	return by.transact(ctx, db, "writing the audit log", func(t *tx) error {
 		var sources []Source
 		if e.Broker != "" {
 			sources = []Source{{e.Broker, sanitize(e.Queue, maxLine)}}

@@ -181,6 +181,18 @@ func TestTheAuditLogOfAServerKeepsWhatPeopleDoWithItsCopy(t *testing.T) {
 	}
 }
 
+func TestAnActionOutsideACopyIsInItsServersAuditLogBeforeItBegins(t *testing.T) {
+	w := newWatchedMirror(t, "")
+
+	check(w.copies.Record(t.Context(), failures.Event{Action: "park started", Broker: "main", Queue: "orders"}, onCall))
+
+	events, err := w.store.Audit(t.Context(), failures.AuditFilter{Actor: onCall.By}, failures.Paging{})
+	check(err)
+	if newest := events.Items[0]; newest.Action != "park started" || newest.Broker != "main" {
+		t.Errorf("the server's log has %+v", events.Items)
+	}
+}
+
 func TestAMirrorWithoutAPolicyHidesWhatItsServerHides(t *testing.T) {
 	open := func(name string) *sqlite.Store {
 		db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), name)})

@@ -295,8 +295,10 @@ func (s *blockedSite) wantParked(n int, texts ...string) string {
 			s.Errorf("it does not say %q", text)
 		}
 	}
-	if s.web != nil && strings.Contains(s.web.call("audit", nil, nil), "park started") != (n > 0) {
-		s.Error("the audit log is wrong")
+	if s.web != nil {
+		if log := s.web.call("audit", nil, nil); strings.Contains(log, "park started") != (n > 0) {
+			s.Errorf("the audit log is wrong: %s", log)
+		}
 	}
 	return said
 }

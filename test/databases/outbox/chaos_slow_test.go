@@ -101,6 +101,7 @@ func newChaos(t *testing.T, database string, leave bool) *chaos {
 	c.place, c.crashDatabase = onBreakableServer(t, database)
 	c.job = c.place.job
 	c.job.AMQP, c.job.Lease = c.url, chaosLease
+	c.job.Overtake = leave // or the rest of its key would wait for that human
 	declareExchange(t, c.url, "orders", "all", "#")
 	return c
 }

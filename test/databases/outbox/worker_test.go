@@ -33,6 +33,7 @@ type workerConfig struct {
 	SQLite   string
 	AMQP     string
 	Lease    time.Duration
+	Overtake bool
 }
 
 func workerMain() int {
@@ -64,7 +65,7 @@ func relay() error {
 	}
 	defer func() { _ = rmq.Close() }()
 	r, err := outbox.NewRelay(outbox.RelayConfig{
-		Outbox: rows, Broker: rmq, Lease: j.Lease,
+		Outbox: rows, Broker: rmq, Lease: j.Lease, Default: outbox.Route{Overtake: j.Overtake},
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {

@@ -27,8 +27,8 @@ const unreachableManagement = "http://nobody:nothing@127.0.0.1:0"
 // planAuthor is the author and reason that the store records for the run's plans.
 var planAuthor = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
 
-// acceptedRisks would stop every plan, and concern no message of a run: serve cannot read the limits of the run's own
-// queue (see unreachableManagement), and on Kafka later messages of a key pass a parked one.
+// acceptedRisks would otherwise keep the plans from replaying. Serve cannot read the limits of the run's own queue (see
+// unreachableManagement). And on Kafka, later messages of a key pass a parked one, which the ledger allows.
 var acceptedRisks = []string{string(queues.UnknownLimits), string(queues.Superseded)}
 
 // storeServer runs holdfast serve on its own store, and makes replay plans as an operator would.

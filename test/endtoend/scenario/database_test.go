@@ -21,7 +21,7 @@ const serviceSchema = `
 	CREATE TABLE effects (position serial, account int, n int, at timestamptz DEFAULT clock_timestamp());
 	CREATE TABLE stale (account int, n int);
 	CREATE TABLE balances (account int PRIMARY KEY, n int);
-	CREATE TABLE calls (account int, n int, replica int, began int, ended int DEFAULT 0, copy bool, met_outage bool DEFAULT false, attempt int);
+	CREATE TABLE calls (account int, n int, replica int, began int, ended int DEFAULT 0, copy bool, met_outage bool DEFAULT false, attempt int, lap int);
 	CREATE TABLE troubles (status int, replica int, account int, above_rate int);
 	CREATE FUNCTION trouble(int, int) RETURNS int LANGUAGE sql AS $$SELECT coalesce(max(status), 0) FROM troubles
 		WHERE replica IN (0, $1) AND account IN (0, $2) AND above_rate <= (SELECT count(*) FROM effects WHERE at > now() - interval '1s')$$;
@@ -117,9 +117,9 @@ func (l callLog) begin(ctx context.Context, all []*delivery) (began int, err err
 	var batch pgx.Batch
 	batch.Queue("SELECT nextval('clock')").QueryRow(func(row pgx.Row) error { return row.Scan(&began) })
 	for _, d := range all {
-		batch.Queue(`WITH added AS (INSERT INTO calls (account, n, replica, began, copy, attempt) VALUES ($1, $2, $3, currval('clock'), $4, $5))
+		batch.Queue(`WITH added AS (INSERT INTO calls (account, n, replica, began, copy, attempt, lap) VALUES ($1, $2, $3, currval('clock'), $4, $5, $6))
 			SELECT flawed, fixed, trouble($3, $1), (SELECT count(*) FROM calls WHERE (account, n) = ($1, $2)) FROM sent WHERE (account, n) = ($1, $2)`,
-			d.Account, d.N, l.replica, d.message.Attempt > 1 || d.message.Lap > 0, d.message.Attempt,
+			d.Account, d.N, l.replica, d.message.Attempt > 1 || d.message.Lap > 0, d.message.Attempt, d.message.Lap,
 		).QueryRow(func(row pgx.Row) error { return row.Scan(&d.flawed, &d.fixed, &d.trouble, &d.earlierCalls) })
 	}
 	err = l.pool.SendBatch(ctx, &batch).Close()

@@ -25,7 +25,8 @@ const (
 	// plainError is no verdict: it stands for an exception, or for a 500.
 	plainError = "error"
 
-	brakedLine = "holdfast: " + string(holdfast.EventBraked)
+	brakedLine    = "holdfast: " + string(holdfast.EventBraked)
+	leftGroupLine = "has left its group"
 
 	// healthyStart is how many events come before any bad one, so that each replica has seen the service work.
 	healthyStart = 8 * roundSize
@@ -143,7 +144,10 @@ func (b badEvents) inject(r *run) {
 		r.sendSteadily(time.Second, holdOnDefaults)
 	}
 	parked := r.readParked()
-	onTime := query[event](r.db, "SELECT account, n FROM calls GROUP BY account, n HAVING count(*) = $1", defaultAttempts)
+	// A Kafka member that meets only bad events leaves its group. Once it is back, its failures spend no attempt until it has a success.
+	hasFreeCalls := r.log.count("", leftGroupLine) > 0
+	onTime := query[event](r.db, `SELECT account, n FROM calls GROUP BY account, n
+		HAVING max(attempt) = $1 AND max(lap) = 0 AND (count(*) = $1 OR $2)`, defaultAttempts, hasFreeCalls)
 	onTime = slices.DeleteFunc(onTime, func(e event) bool { return !slices.Contains(parked, e) })
 	longestWait := time.Second * time.Duration(r.db.number(`SELECT extract(epoch FROM max(coalesce(effects.at, now()) - sent.at))::int
 		FROM sent LEFT JOIN effects USING (account, n) WHERE sent.at > $1`, trafficBegan))

@@ -14,11 +14,19 @@ func TestLongWithPools(t *testing.T) {
 	t.Parallel()
 	var running sync.WaitGroup // they mostly wait, and t.Parallel would run only one for each core
 	defer running.Wait()
-	for name, incident := range map[string]fault{"hanging-database": hangingDatabase, "bad-events-and-full-disk": badEventsAndFullDisk} {
+	for _, incident := range []struct {
+		name    string
+		inject  fault
+		brokers []string
+	}{
+		{"hanging-database", hangingDatabase, []string{"rabbitmq", "kafka"}},
+		// Each of the few accounts gets a bad event, so with Kafka's order of keys, all good ones would rightly wait.
+		{"bad-events-and-full-disk", badEventsAndFullDisk, []string{"rabbitmq", "kafka,queue=unordered"}},
+	} {
 		for _, language := range []string{"python", "node"} {
-			for _, broker := range []string{"rabbitmq", "kafka"} {
+			for _, broker := range incident.brokers {
 				running.Go(func() {
-					t.Run(name+"/"+language+"/"+broker, func(t *testing.T) { playWithPool(t, language, broker, incident) })
+					t.Run(incident.name+"/"+language+"/"+broker, func(t *testing.T) { playWithPool(t, language, broker, incident.inject) })
 				})
 			}
 		}

@@ -60,13 +60,18 @@ var withDefaults = []string{
 	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=bad-deploy",
 }
 
-// withBadEvents also keep the defaults. They begin with a backlog, which the others would leave no processor for.
-// Each of the few accounts gets a bad event, so with Kafka's order of keys, all healthy ones would rightly wait.
-var withBadEvents = []string{
+// withBadBursts also keep the defaults. Their healthy events wait behind hundreds of failing calls, so other scenarios
+// must leave them the processor. Each of the few accounts gets a bad event, so with Kafka's order of keys, all healthy
+// ones would rightly wait.
+var withBadBursts = []string{
 	"broker=jetstream,runtime=go,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=kafka,queue=unordered,runtime=http,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=rabbitmq,runtime=python,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=bad-burst",
+}
+
+// withBadEvents also keep the defaults. They begin with a backlog, which the outages would leave no processor for.
+var withBadEvents = []string{
 	"broker=kafka,runtime=http,inbox=sql,errors=plain,fault=parked-burst",
 	"broker=rabbitmq,runtime=python,inbox=sql,errors=plain,fault=malformed-burst",
 	"broker=jetstream,runtime=node,batch=separate,inbox=sql,errors=plain,fault=parked-burst",
@@ -87,6 +92,7 @@ var onCluster = []string{
 // TestDefaults runs many scenarios at once, because each waits for five minutes or more.
 func TestDefaults(t *testing.T) {
 	t.Run("outages", func(t *testing.T) { playAll(t, parseAll(t, withDefaults), len(withDefaults)) })
+	t.Run("bad_bursts", func(t *testing.T) { playAll(t, parseAll(t, withBadBursts), len(withBadBursts)) })
 	t.Run("bad_events", func(t *testing.T) { playAll(t, parseAll(t, withBadEvents), len(withBadEvents)) })
 }
 

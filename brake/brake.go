@@ -24,7 +24,8 @@ const (
 	maxProbe  = 24 * time.Hour
 )
 
-// Config says when a consumer stops, or "trips" its brake. The zero value means no brake.
+// Config says when a consumer stops, or "trips" its brake. The zero value sets no brake, so a consumer keeps its
+// default: see also [Off].
 //
 // A consumer counts the messages with a final outcome: done, parked or discarded. Each
 // process counts for itself, and starts again after a restart. All failures count
@@ -52,8 +53,11 @@ type Config struct {
 	Probe time.Duration
 }
 
+// Off turns off the brake of a consumer that has one by default.
+var Off = Config{Share: -1}
+
 // On reports whether there is a brake.
-func (c Config) On() bool { return c != Config{} }
+func (c Config) On() bool { return c != Config{} && c != Off }
 
 // WithDefaults returns c with the defaults filled in.
 func (c Config) WithDefaults() Config {

@@ -125,7 +125,7 @@ func TestChosenSettingsParkAfterTheLastAttempt(t *testing.T) {
 		calls, parked int
 	}{
 		"none":       {config{}, 5 + 29*17, 30},
-		"secret":     {config{SensitiveKeys: []string{"queue:" + queue}}, 30 * 17, 0},
+		"secret":     {config{SensitiveKeys: []string{"queue:" + queue}, Brake: brake.Off}, 30 * 17, 0},
 		"NoRetry":    {config{Policy: holdfast.Policy{Ladder: holdfast.NoRetry}}, 30, 30},
 		"two delays": {config{Policy: holdfast.Policy{Ladder: []time.Duration{time.Second, time.Minute}}}, 30 * 3, 30},
 		"brake":      {config{Brake: brake.Config{Share: 0.5}}, 30*4 + 20, 19},

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
@@ -119,7 +118,6 @@ func (r *incidentRun) newReplica(broken bool) *holdfast.Consumer {
 	}
 	if r.sidecar {
 		cfg.Sidecar.BrakeIsDefault = true
-		cfg.Brake = brake.Config{Share: 0.5, Probe: time.Minute}
 	}
 	if r.healthCheck {
 		cfg.HealthCheck = func(ctx context.Context) error { return r.answer(ctx, &holdfast.Message{}, broken) }

@@ -66,7 +66,6 @@ func (c *Consumer) consume(ctx context.Context) error {
 			cancelShutdown()
 		}
 	})()
-	c.warnOfOwnBackoff() // if Policy.Ladder is set without HoldExhausted
 	c.withCondition(func(m *condition.Machine, _ time.Time) { m.SetRate(c.cfg.Rate) })
 	c.rate.Set(c.cfg.Rate)
 	defer c.startReports(ctx)()

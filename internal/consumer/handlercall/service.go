@@ -15,7 +15,7 @@ type Service struct {
 	// BatchSize is how many calls of the handler reach the service together.
 	BatchSize int
 
-	// BrakeIsDefault says that the user has not configured the brake, which pauses the consumer when most messages fail.
+	// BrakeIsDefault gives the consumer the default brake, which pauses it when most messages fail, in place of its Brake.
 	BrakeIsDefault bool
 
 	// PrefetchIsDefault says that the user has chosen neither a prefetch nor a rate limit.

@@ -61,7 +61,7 @@ func (r *run) config(replica int) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{Queue: queue, Concurrency: r.Handlers, Policy: r.policy()}
 	cfg.Observer = holdfast.ObserverFunc(func(e holdfast.Event) { r.observe(replica, e) })
 	cfg.Sidecar.BrakeIsDefault = r.Sidecar && !r.Brake
-	if r.Brake || r.Sidecar {
+	if r.Brake {
 		cfg.Brake = brake.Config{Share: 0.5, Probe: time.Minute}
 	}
 	if r.Keys {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
@@ -77,7 +78,8 @@ func (q *queueFlags) baseConfig(handle sidecar.Handler) holdfast.ConsumerConfig 
 		cfg.Answer = handle // a handler whose result is sent as the reply
 		return cfg
 	}
-	if q.brake.Share > 0 && q.mayBrake() {
+	cfg.Brake = brake.Off // unless hasDefaultBrake
+	if q.userChoseBrake() && q.brake.Share > 0 {
 		cfg.Brake = q.brake
 	}
 	cfg.Handler = func(ctx context.Context, m *holdfast.Message) error {
@@ -138,9 +140,9 @@ func (q *queueFlags) userChoseParking() bool {
 	return q.backoff != "" || q.flags.Changed("exhausted") || q.userChoseBrake()
 }
 
-// mayBrake reports whether the brake may pause this queue when most messages fail. A pause would leave the callers of
-// requests waiting, so a queue that has requests gets a brake only if the user has asked for one.
-func (q *queueFlags) mayBrake() bool { return !q.hasRequests || q.userChoseBrake() }
+// hasDefaultBrake reports whether the default brake pauses this queue when most messages fail. A pause would leave the
+// callers of requests waiting, so a queue that has requests gets a brake only if the user has asked for one.
+func (q *queueFlags) hasDefaultBrake() bool { return !q.hasRequests && !q.userChoseBrake() }
 
 func (q *queueFlags) userChoseBrake() bool {
 	return slices.ContainsFunc([]string{"brake", "brake-min", "brake-window", "brake-probe"}, q.flags.Changed)

@@ -29,10 +29,6 @@ const (
 	maxBatchWait = batching.MaxWait
 )
 
-// defaultBrake pauses a consumer when more than half of its messages fail. The library's brake is off by default, but
-// users of the sidecar may not know that there is one.
-var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
-
 // queueFlags say how one queue is consumed. newQueueFlags describes the fields that are flags. With --config or
 // --stdio, each queue has its own queueFlags, which readQueues fills from its settings.
 type queueFlags struct {
@@ -124,7 +120,7 @@ func (q *queueFlags) addPolicyFlags() {
 
 func (q *queueFlags) addBrakeFlags() {
 	flags := q.flags
-	b := &q.brake
+	b, defaultBrake := &q.brake, defaults.Brake()
 	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: pause the consumer when more than this `SHARE` of the messages fail; 0 turns it off; without the brake's flags, --strict-order and sensitive keys, park and malformed count only as 404 or 415")
 	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail before it pauses the consumer")
 	flags.DurationVar(&b.Window, "brake-window", defaultBrake.Window, "the brake: the period over which it counts failures")

@@ -2,12 +2,13 @@ package consumecmd
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/sidecar"
-	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -15,7 +16,7 @@ import (
 func (q *queueFlags) service(secrets []string, workers *sidecar.Workers) handlercall.Service {
 	service := handlercall.Service{
 		Reachable: q.reachabilityProbe(secrets, workers), BatchSize: q.batch,
-		BrakeIsDefault: !q.userChoseBrake(), BrokerID: q.brokerID,
+		BrakeIsDefault: q.hasDefaultBrake(), BrokerID: q.brokerID,
 	}
 	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0 // --rate can reduce the prefetch too
 	if q.program != nil && q.program.wantsParked {
@@ -68,7 +69,17 @@ func (q *queueFlags) warnOfWithheldVariables(environ, secrets []string, logger *
 // warnOfBackoffWithoutExhausted warns that with --backoff alone, an outage sends each message to the queue for failed
 // messages after its last attempt. By default the message would wait for the service.
 func (q *queueFlags) warnOfBackoffWithoutExhausted(logger *slog.Logger) {
-	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
-		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)
+	if q.backoff == "" || q.flags.Changed("exhausted") || q.request {
+		return
 	}
+	var sum time.Duration
+	for _, delay := range q.policy.Ladder {
+		sum += delay
+	}
+	when := fmt.Sprintf("after failing for %v", sum)
+	if len(q.policy.Ladder) == 0 {
+		when = "at its first failure"
+	}
+	logger.Warn("holdfast: with this backoff, a good message is parked "+when+" in a bad deploy, or in an outage that no health check sees; "+
+		"to hold it instead, set exhausted to hold", "queue", q.name)
 }

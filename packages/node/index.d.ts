@@ -271,7 +271,7 @@ export class App {
   handler<O, F extends Format = "json">(queue: string, options: WithoutBatch<O, F>, handle: (body: Body<F>, message: Message) => unknown): this;
   /** Adds a middleware for all handlers. The first one is the outermost. */
   use(middleware: Middleware): this;
-  /** Runs for each parked message, and a stop waits for that. Its failure is logged, and it is not tried again. A crash can lose the call, but not the message, and so can a lost connection or the exit of a broken program. It has no time limit. */
+  /** Runs for each parked message, and a stop waits for that. If it throws, it is called again 1 s later, and then 2 s later, and its last failure is logged. `test` calls it only once. A crash can lose the call, but not the message, and so can a lost connection or the exit of a broken program. It has no time limit. */
   onParked(hook: (parked: Parked) => unknown): this;
   /** While `check` throws or returns false, messages wait and spend no attempts. */
   healthCheck(check: Hook): this;

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 const (
@@ -19,9 +20,13 @@ const (
 	maxParkedHooks  = 16 // more can run, because copies that are on their way to the broker do not count yet
 )
 
+// onParkedPauses lie between the three tries of a hook that fails. They are short, because a stop waits for them, and so
+// do further parks. The packages for Python and Node have the same.
+var onParkedPauses = []time.Duration{time.Second, 2 * time.Second}
+
 var errHookExited = errors.New("it has ended its goroutine instead of returning")
 
-// parkedHooks counts the running calls of OnParked.
+// parkedHooks counts the calls of OnParked that run, or wait for their next try.
 type parkedHooks struct {
 	mu      sync.Mutex
 	running int
@@ -81,19 +86,34 @@ func (j *job) reportParked() {
 
 func (j *job) callOnParked() {
 	c := j.session.consumer
-	ctx, cancel := context.WithTimeout(c.handlerCtx, onParkedTimeout)
-	defer cancel()
 	defer c.parkedHooks.add(-1)
 	err := errHookExited // stays if the hook neither returns nor panics
 	defer func() {
-		if v := recover(); v != nil {
-			err = c.hooks.Panic(v, debug.Stack())
-		}
 		if err != nil {
 			ev := j.newEvent(EventWarning, 0, err)
 			ev.Text = "OnParked has failed, and is not called again; the message is parked"
 			c.emit(ev)
 		}
 	}()
-	err = c.cfg.OnParked(ctx, j.delivery.Message(), j.decision.Reason, j.err)
+	for try := 0; ; try++ {
+		var isOutOfTime bool
+		isOutOfTime, err = j.tryOnParked()
+		isLastTry := isOutOfTime || try == len(onParkedPauses)
+		if err == nil || isLastTry || !wait.Sleep(c.handlerCtx, onParkedPauses[try]) {
+			return
+		}
+	}
+}
+
+func (j *job) tryOnParked() (isOutOfTime bool, err error) {
+	c := j.session.consumer
+	ctx, cancel := context.WithTimeout(c.handlerCtx, onParkedTimeout)
+	defer cancel()
+	defer func() {
+		if v := recover(); v != nil {
+			err = c.hooks.Panic(v, debug.Stack())
+		}
+		isOutOfTime = ctx.Err() != nil
+	}()
+	return false, c.cfg.OnParked(ctx, j.delivery.Message(), j.decision.Reason, j.err)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -51,13 +52,13 @@ func TestOnParked_runs_for_every_parked_message_through_a_stop(t *testing.T) {
 func TestOnParked_gets_the_message_and_its_failures_are_reported(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		hook     func() error
-		warnings int
+		hook            func() error
+		calls, warnings int
 	}{
-		"success":  {func() error { return nil }, 0},
-		"an error": {func() error { return errDatabaseDown }, 1},
-		"a panic":  {func() error { panic(errDatabaseDown) }, 1},
-		"goexit":   {func() error { runtime.Goexit(); return nil }, 1},
+		"success":  {func() error { return nil }, 1, 0},
+		"an error": {func() error { return errDatabaseDown }, 3, 1},
+		"a panic":  {func() error { panic(errDatabaseDown) }, 3, 1},
+		"goexit":   {func() error { runtime.Goexit(); return nil }, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log callLog
@@ -69,7 +70,7 @@ func TestOnParked_gets_the_message_and_its_failures_are_reported(t *testing.T) {
 			withConsumer(t, cfg, func(tr *fixture) {
 				tr.publish("bad", "good")
 				tr.advance(time.Minute)
-				log.want(tr, "bad, verdict, unknown card")
+				log.want(tr, strings.Join(slices.Repeat([]string{"bad, verdict, unknown card"}, c.calls), " "))
 				if b := tr.consumer.Books(); b.Parked != 1 || b.Done != 1 || tr.count(holdfast.EventWarning) != c.warnings {
 					tr.Errorf("%d warnings: %+v", tr.count(holdfast.EventWarning), b)
 				}

@@ -6,7 +6,7 @@
 // handler throws on purpose, such as Park.
 
 const { findBinary } = require("./binary");
-const { spawnSync } = require("./builtins");
+const { setTimeout, spawnSync } = require("./builtins");
 const { describe, stackTrace } = require("./exception");
 const { captureInSentry } = require("./sentry");
 const { Verdict } = require("./verdicts");
@@ -19,6 +19,7 @@ const { Verdict } = require("./verdicts");
 const periodMs = 60_000; // of the rate limit
 const maxPerSource = 20; // how many kinds of failure one source may log in a period
 const maskTimeoutMs = 5000; // for the process of askAlone
+const parkedPausesMs = [1000, 2000]; // between the three tries of onParked, as in Go; short, because a stop waits for them
 
 /** @type {Logger} for log: "json", so that these lines match the binary's on stderr */
 const jsonLogger = {
@@ -112,6 +113,28 @@ class Log {
         if (!isLogged && message) this.warn(`${text}: ${describe(error).type ?? "an error"}`);
       }
     }
+  }
+
+  /**
+   * Runs the hooks of onParked, and gives each that fails two more tries. Only its last failure is logged.
+   * @type {(hooks: Function[], parked: Parked) => Promise<void>}
+   */
+  async runParkedHooks(hooks, parked) {
+    let due = hooks;
+    for (const pauseMs of parkedPausesMs) {
+      const failed = [];
+      for (const hook of due) {
+        try {
+          await hook(parked);
+        } catch {
+          failed.push(hook);
+        }
+      }
+      if (failed.length === 0) return;
+      due = failed;
+      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    }
+    await this.runHooks("onParked", due, parked);
   }
 
   /**

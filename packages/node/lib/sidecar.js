@@ -275,7 +275,7 @@ class Sidecar {
     // The hooks get the same kind of message as a handler, but nothing ever aborts its signal.
     const message = new ReceivedMessage({ queue, body: "", ...request }, new AbortController());
     ReceivedMessage.takePublished(message); // makes message.publish fail, since no verdict follows that could carry a publication
-    const running = this.#log.runHooks("onParked", this.#hooks.parked, { message, reason, error });
+    const running = this.#log.runParkedHooks(this.#hooks.parked, { message, reason, error });
     this.#parkedHooks.add(running);
     await running;
     this.#parkedHooks.delete(running);

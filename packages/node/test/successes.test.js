@@ -170,6 +170,19 @@ test("a stop waits for each onParked, and each failure names its message", async
   assert.equal(logged[1], 'holdfast: a hook of onParked has failed for message "b" of q: RangeError');
 });
 
+test("a failed onParked gets three tries, also in a stop, and the other hooks run once", async (t) => {
+  const logged = [];
+  const calls = { 0: 0, 2: 0, 9: 0, other: 0 }; // a message's id says how often the hook fails for it
+  const app = newApp(t, logged).onParked(({ message }) => {
+    if (++calls[message.id] <= Number(message.id)) throw new RangeError("down");
+  });
+  app.onParked(() => calls.other++);
+  await consume(app, ...["0", "2", "9"].map((id) => ({ parked: { queue: "q", message: { message_id: id } } })));
+  assert.deepEqual(calls, { 0: 1, 2: 3, 9: 3, other: 3 });
+  assert.equal(logged.length, 1);
+  assert.match(logged[0], /onParked has failed for message "9"/);
+});
+
 test("one Discard drops only one message", async (t) => {
   const app = newApp(t);
   for (const queue of ["thrown", "alone"]) app.handler(queue, { batch: 9 }, fail(new mq.Discard("secret")));

@@ -126,10 +126,12 @@ class App:
         return check
 
     def on_parked[P: Callable[[Parked], Any]](self, hook: P) -> P:
-        """Runs hook for each parked message, and a stop waits for that. Its failure is logged, and it is not tried
-        again. A crash can lose the call, but not the message, and so can a lost connection or the exit of a broken program.
+        """Runs hook for each parked message, and a stop waits for that. If it raises, it is called again 1 s later, and
+        then 2 s later, and its last failure is logged. A crash can lose the call, but not the message, and so can a lost
+        connection or the exit of a broken program.
 
-        Each call gets a minute, and as many run at once as the queue's concurrency.
+        Each call gets a minute, and is not repeated if it runs out of time. As many run at once as the queue's
+        concurrency. App.test calls it only once.
         """
         self._refuse_if_running("on_parked")
         self._hooks.on_parked.append(hook)

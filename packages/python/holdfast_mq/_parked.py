@@ -1,7 +1,7 @@
 """Runs the hooks of on_parked for each message that the binary has parked, also while the program stops."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from ._hooks import Hooks, call_hook
@@ -13,6 +13,9 @@ from ._threads import Threads
 
 # A hook that hangs must hold up neither those of later messages nor a stop for ever.
 _HOOK_SECONDS = 60
+
+# The seconds between the three tries of a hook that fails, as in Go. They are short, because a stop waits for them.
+_PAUSES = (1.0, 2.0)
 
 
 class ParkedReports:
@@ -45,7 +48,24 @@ class ParkedReports:
     async def _report(self, queue: str, parked: Parked) -> None:
         if queue not in self._slots:
             self._slots[queue] = asyncio.Semaphore(int(self._queues[queue].settings.get("concurrency") or 1))
-        async with self._slots[queue]:
-            for hook in self._hooks.on_parked:
-                with self._hooks.logging_failure("on_parked", parked.message):
-                    await asyncio.wait_for(call_hook(hook, self._threads, parked), _HOOK_SECONDS)
+        hooks = self._hooks.on_parked
+        for pause in (*_PAUSES, None):
+            # A pause takes no slot. Otherwise the pauses of a burst would add up, and delay a stop for as long.
+            async with self._slots[queue]:
+                hooks = [hook for hook in hooks if await self._try(hook, parked, is_last=pause is None)]
+            if pause is None or not hooks:
+                return
+            await asyncio.sleep(pause)
+
+    async def _try(self, hook: Callable[[Parked], Any], parked: Parked, *, is_last: bool) -> bool:
+        """Calls hook, and returns whether to try it again. Only its last failure is logged."""
+        limit = asyncio.timeout(_HOOK_SECONDS)
+        with self._hooks.logging_failure("on_parked", parked.message):
+            try:
+                async with limit:
+                    await call_hook(hook, self._threads, parked)
+            except Exception:
+                if is_last or limit.expired():  # a plain hook that is out of time still runs in its thread
+                    raise
+                return True
+        return False

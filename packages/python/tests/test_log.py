@@ -58,6 +58,7 @@ class Log(test_successes.WithBinary):
         self.app = mq.App(log="json")
         self.app.handler("q")(lambda _: None)
         self.app.on_parked(connect)
+        self.enterContext(mock.patch("holdfast_mq._parked._PAUSES", ()))
         with redirect_stderr(io.StringIO()) as stderr:
             self.consume(parked("a"), parked("b"))
         first, second = map(json.loads, stderr.getvalue().splitlines())

@@ -47,16 +47,20 @@ func (s *deployment) makeQueuesRecent() {
 
 func (s *deployment) moveJSONTimes(table, column string, by time.Duration) {
 	for _, r := range s.rows("SELECT " + column + " FROM " + table) {
-		moved := jsonTime.ReplaceAllStringFunc(r[column].(string), func(text string) string {
-			at, err := time.Parse(time.RFC3339Nano, text)
-			if err != nil || at.IsZero() {
-				return text
-			}
-			return at.Add(by).Format(time.RFC3339Nano)
-		})
+		moved := moveTimes(r[column].(string), by)
 		_, err := s.db.ExecContext(s.t.Context(), fmt.Sprintf("UPDATE %s SET %s = $1 WHERE %[2]s = $2", table, column), moved, r[column])
 		must(s.t, err)
 	}
+}
+
+func moveTimes(record string, by time.Duration) string {
+	return jsonTime.ReplaceAllStringFunc(record, func(text string) string {
+		at, err := time.Parse(time.RFC3339Nano, text)
+		if err != nil || at.IsZero() {
+			return text
+		}
+		return at.Add(by).Format(time.RFC3339Nano)
+	})
 }
 
 // makeNotificationsRecent dates the groups and their notifications an hour back, because both expire after a day.

@@ -47,10 +47,15 @@ func (s *deployment) getFromSource() (delivery amqp.Delivery) {
 }
 
 func (s *deployment) leaveCrashesOnJetStream() {
-	_, err := s.onJetStream().js.UpdateConsumer(s.t.Context(), "ORDERS",
+	s.onJetStream().allowOneUnsettled()
+	s.leaveCrashes()
+}
+
+// allowOneUnsettled prepares the queue on JetStream for a strict order.
+func (s *deployment) allowOneUnsettled() {
+	_, err := s.js.UpdateConsumer(s.t.Context(), "ORDERS",
 		jetstream.ConsumerConfig{Durable: "billing", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 5 * time.Second, MaxAckPending: 1})
 	must(s.t, err)
-	s.leaveCrashes()
 }
 
 func (s *deployment) leaveCrashesOnRabbitMQ() {

@@ -9,7 +9,9 @@
 // and wave.zip has one during a wave of dead letters. renewed-rabbitmq.zip has a held message that was renewed.
 // held-plan-*.zip have a plan with held messages, and hold-alarm.zip has an alarm about a hold and a learnt max wait.
 // dead-letter-rabbitmq.zip, binary-property.zip and inferred.zip each have one message with a rare header.
-// queue-names-*.zip have a failure store that knows a second spelling of a queue.
+// queue-names-*.zip have a failure store that knows a second spelling of a queue. kafka-in-place.zip has a ledger with a
+// tail, and notes of every kind. strict-*.zip have the counts of a strict order. half-done.zip has messages whose handler
+// has failed after its commit.
 package upgrade
 
 //test:servers packages rabbitmq4 postgres mariadb busy

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -44,6 +45,45 @@ func (s *deployment) expectInboxRecord(queue string) {
 		first, was, err := tx.RecordInbox(ctx, store.Handled{Consumer: "billing", ID: "handled", Queue: "refunds", Type: "orders.refunded"})
 		if got := [2]string{was.Queue, was.Type}; first || got != want {
 			s.t.Errorf("the id is new (%t) or came from %q, want a duplicate from %q", first, got, want)
+		}
+		return err
+	})
+	if strings.Contains(read(s.t, s.dir, "migrations.sha256"), "inbox_work") {
+		s.expectAnswersAndOwner()
+	}
+}
+
+var archiveOwner = store.Broker{Kind: "RabbitMQ", VirtualHost: "archive"}
+
+// leaveAnswersAndOwner leaves what a person has said about one id from several queues, and the broker of a destination.
+func (s *deployment) leaveAnswersAndOwner() {
+	s.run(testenv.ExitOK, "inbox same --consumer audit --queue payments --queue renamed")
+	s.run(testenv.ExitOK, "inbox different --consumer audit --queue payments --queue refunds")
+	s.run(testenv.ExitOK, "inbox different --consumer audit --queue payments --queue disputes")
+	s.run(testenv.ExitOK, "inbox different --consumer audit --queue refunds --queue disputes")
+	s.expectOutcome("payments", inbox.Applied)
+	s.expectOutcome("refunds", inbox.Applied)
+	_, err := s.tables.Assign(s.t.Context(), "archive", archiveOwner)
+	must(s.t, err)
+}
+
+func (s *deployment) expectAnswersAndOwner() {
+	s.expectOutcome("renamed", inbox.Duplicate)
+	s.expectOutcome("refunds", inbox.Duplicate)
+	s.expectOutcome("disputes", inbox.Applied)
+	if owner, err := s.tables.Assign(s.t.Context(), "archive", store.Broker{Kind: "Kafka"}); owner != archiveOwner {
+		s.t.Errorf("the destination belongs to %v: %v", owner, err)
+	}
+}
+
+// expectOutcome lets the same id arrive from a queue.
+func (s *deployment) expectOutcome(queue string, want inbox.Outcome) {
+	s.t.Helper()
+	s.transact(func(ctx context.Context, tx transaction) error {
+		id := inbox.ID{Message: "shared", Queue: queue, Type: "booked"}
+		got, err := inbox.Once(ctx, tx, "audit", id, func(context.Context) error { return nil })
+		if got.Outcome != want {
+			s.t.Errorf("from %s, the outcome is %v, want %v", queue, got.Outcome, want)
 		}
 		return err
 	})

@@ -16,11 +16,10 @@ import (
 )
 
 // After a rollback, the hold topic has notes of all kinds: about a retry and a hold, and requests to wake and to park.
-func TestTheLastReleaseTakesNoNoteForAMessage(t *testing.T) {
+func TestTheLastReleaseObeysTodaysNotes(t *testing.T) {
 	t.Parallel()
 	previous := buildLastRelease(t)
-	k := newDeployment(t, t.TempDir()).onKafka()
-	k.flags += " --broker " + testenv.NeedKafka(t, "kafka4").URL + "?start=earliest" // with an order
+	k := newDeployment(t, t.TempDir()).onOrderedKafka()
 	k.createTopic(kafkaTopic, 1, nil)
 	produce := func(body string) {
 		must(t, k.client.ProduceSync(t.Context(), &kgo.Record{Topic: kafkaTopic, Key: []byte("anna"), Value: []byte(body)}).FirstErr())
@@ -63,14 +62,15 @@ func TestTheLastReleaseTakesNoNoteForAMessage(t *testing.T) {
 	k.run(testenv.ExitOK, "replay --yes "+k.queue, "replayed 1")
 	k.run(testenv.ExitOK, "park --yes "+k.queue+" 0@0", "when a consumer starts")
 
-	k.runAs(previous, testenv.ExitOK, "parked "+k.queue, "0 failed")
+	k.runAs(previous, testenv.ExitOK, "parked "+k.queue, "1 failed")
 	defer k.start(previous, consume+"/old --hold 1s", "--listen", "/ready")()
-	awaitCalls(2)
-	produce("held") // its copy returns only after the consumer has read all notes
-	awaitCalls(4)
+	awaitCalls(1)
+	k.awaitParked()
+	produce("held")
+	awaitCalls(3)
 	mu.Lock()
 	defer mu.Unlock()
-	if want := []string{"first", "second", "held", "held"}; !slices.Equal(calls, want) {
+	if want := []string{"second", "held", "held"}; !slices.Equal(calls, want) {
 		t.Errorf("the calls are %q, want %q", calls, want)
 	}
 }

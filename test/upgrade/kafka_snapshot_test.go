@@ -67,7 +67,11 @@ type recordSnapshot struct {
 	Headers    []kgo.RecordHeader
 }
 
-func (s *deployment) onKafka() *kafkaDeployment {
+func (s *deployment) onKafka() *kafkaDeployment { return s.onKafkaWith("&ordered=false") }
+
+func (s *deployment) onOrderedKafka() *kafkaDeployment { return s.onKafkaWith("") }
+
+func (s *deployment) onKafkaWith(query string) *kafkaDeployment {
 	server := testenv.NeedKafka(s.t, "kafka4")
 	kafkaNames.Lock()
 	s.t.Cleanup(kafkaNames.Unlock)
@@ -78,7 +82,7 @@ func (s *deployment) onKafka() *kafkaDeployment {
 	k := &kafkaDeployment{s, client, kadm.NewClient(client)}
 	s.t.Cleanup(k.deleteTopics)
 	s.flags = "--namespace " + kafkaNamespace
-	s.onBroker(app.Config{URL: server.URL + "?start=earliest&ordered=false", Namespace: kafkaNamespace},
+	s.onBroker(app.Config{URL: server.URL + "?start=earliest" + query, Namespace: kafkaNamespace},
 		kafkaTopic+"/"+kafkaGroup, broker.Target{Exchange: kafkaTopic, Key: "orders.placed"})
 	return k
 }

@@ -40,6 +40,7 @@ func (s *deployment) leaveRows() {
 			Destination: s.target.Exchange, Key: s.target.Key, Payload: []byte("not due"), NotBefore: time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC),
 		}))
 	})
+	s.leaveAnswersAndOwner()
 }
 
 // fail lets each message fail once. The consumer stops before a handler returns, so that none runs again.
@@ -115,7 +116,7 @@ var (
 		FirstFailedAt: time.Date(2026, 12, 1, 10, 0, 0, 1, time.UTC), FailedAt: time.Date(2026, 12, 1, 11, 0, 0, 2, time.UTC),
 		FirstError: "timeout", Failures: 7, Wait: time.Minute, Type: "HTTP 402", Host: "web-1", Release: "1.43.0", Token: "order-1",
 		Trace: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Brake: broker.BrakeOn,
-		RefusedSince: time.Date(2026, 12, 1, 10, 30, 0, 3, time.UTC), Exhausted: true,
+		RefusedSince: time.Date(2026, 12, 1, 10, 30, 0, 3, time.UTC), Exhausted: true, Recorded: 2,
 	}
 	receipt = broker.News{
 		Copy: "1-secret-1", Queue: "orders", Fate: broker.FatePark.String(), Reason: broker.ReasonVerdict, Error: "declined", Attempt: 1, Host: "web-1", Release: "1.43.0",

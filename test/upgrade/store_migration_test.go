@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// These tests take the failure stores of version 1, which releases up to 0.0.9 have written, to version 2.
+// These tests take the failure stores of earlier releases to today's version. Releases up to 0.0.9 have written version 1.
 
 var (
 	brokerSuffix = regexp.MustCompile(` \(for a (newer )?holdfast serve[a-z ]*\)`)
@@ -119,8 +119,7 @@ func TestEachRecordedStoreOnPostgresMigratesWhole(t *testing.T) {
 func (s *deployment) migrateStoreAndCheck(listTables string) {
 	t, store := s.t, failures.New(s.tables)
 	s.compareRows(listTables, func() { must(t, store.Migrate(t.Context())) })
-	// Every release reads this counter in each transaction, and refuses another version than its own.
-	if version := s.rows("SELECT n FROM " + s.prefix + "counters WHERE name = 'version'")[0]["n"]; version != int64(failuredb.Version) {
+	if version := s.storeVersion(); version != int64(failuredb.Version) {
 		t.Errorf("the store has version %v", version)
 	}
 	left := s.rows("SELECT name FROM " + s.prefix + "settings WHERE name LIKE 'plan %' UNION ALL SELECT record FROM " + s.prefix + "plans WHERE record LIKE '% (for a %'")
@@ -154,6 +153,20 @@ func onEachDatabase(t *testing.T, kind string, test func(*deployment)) {
 	})
 }
 
+// onEachStoreOfVersion1 is onEachDatabase for the stores that serves of several releases could share.
+func onEachStoreOfVersion1(t *testing.T, kind string, test func(*deployment)) {
+	onEachDatabase(t, kind, func(s *deployment) {
+		if s.storeVersion() == 1 {
+			test(s)
+		}
+	})
+}
+
+// storeVersion returns the counter that every release reads in each transaction. It refuses another version than its own.
+func (s *deployment) storeVersion() int64 {
+	return s.rows("SELECT n FROM " + s.prefix + "counters WHERE name = 'version'")[0]["n"].(int64)
+}
+
 // savePlanAsOlderServe drops the fields of a plan that such a serve does not know. The plan must have the first.
 func (s *deployment) savePlanAsOlderServe(id int, unknown ...string) {
 	where := fmt.Sprint(" WHERE id = ", id)
@@ -169,7 +182,7 @@ func (s *deployment) savePlanAsOlderServe(id int, unknown ...string) {
 }
 
 func TestPlansWhoseChangesAreOnlyInTheirBackupsAreFinished(t *testing.T) {
-	onEachDatabase(t, "team", func(s *deployment) {
+	onEachStoreOfVersion1(t, "team", func(s *deployment) {
 		s.savePlanAsOlderServe(1, "changes", "Followed", "Origins", "accept_risks")
 		s.savePlanAsOlderServe(2, "retry", "Followed", "Origins", "accept_risks")
 		s.finishTeamWork()
@@ -177,7 +190,7 @@ func TestPlansWhoseChangesAreOnlyInTheirBackupsAreFinished(t *testing.T) {
 }
 
 func TestPlanWithoutItsCountsOfHeldMessagesIsFinished(t *testing.T) {
-	onEachDatabase(t, "held-plan", func(s *deployment) {
+	onEachStoreOfVersion1(t, "held-plan", func(s *deployment) {
 		s.savePlanAsOlderServe(1, "held", "HeldBody", "HeldBodyRules")
 		s.run(testenv.ExitOK, "store migrate", "was migrated")
 		s.finishHeldPlan()
@@ -187,7 +200,7 @@ func TestPlanWithoutItsCountsOfHeldMessagesIsFinished(t *testing.T) {
 // An older serve cannot use a migrated store, so a rollback goes through the broker.
 func TestMigratedStoreGivesItsMessagesBack(t *testing.T) {
 	onEachDatabase(t, "incident", func(s *deployment) {
-		s.run(testenv.ExitOK, "store migrate", "was migrated")
+		s.run(testenv.ExitOK, "store migrate")
 		s.run(testenv.ExitOK, "plan cancel 1 --why rollback")
 		s.run(testenv.ExitOK, "store give-back --yes", "returned 3 messages")
 		s.run(testenv.ExitOK, "export "+s.queue+" --no-store --file back.jsonl")

@@ -26,10 +26,16 @@ queues:
     sensitive_keys: [auth.*]
     declare: true
     bind: [ORDERS=orders.>]
+  ORDERS/mail:
+    exec: ./worker
+    backoff: [1s, 1m]
+    declare: true
+    bind: [ORDERS=orders.>]
 store:
   url: {env: HOLDFAST_STORE}
   relay: true
   strict: [ORDERS]
+  overtake: [MAIL]
   optional: [AUDIT]
   declare: true
   prune: billing

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of release 0.0.9. Its programs must work with this tree, and its consumers beside this
+// LastRelease is the commit of release 0.0.10. Its programs must work with this tree, and its consumers beside this
 // tree's. scripts/release-test reads it from here.
-const LastRelease = "7ca3f9d7a69df61800c450b4b4c8854182806c45"
+const LastRelease = "12e41500f8476cdd6dacc8ca7f6c89a34c34583b"
 
 // CheckOutLastRelease returns a temporary folder with the files of [LastRelease]. In a clone that lacks the commit, it
 // skips the test, and records that.

@@ -26,9 +26,8 @@ var (
 
 	// These find the flags in the reference, under the heading of their command.
 	commandHeading = regexp.MustCompile(`^#+ holdfast (.*)`)
-	flagsOfALine   = regexp.MustCompile("^\\| `[^`]*`|^(Common|\\[Shared) flags.*")
+	flagsOfALine   = regexp.MustCompile("^\\| `[^`]*`|^(Common flags|\\[Shared flags|From `).*")
 	namedFlag      = regexp.MustCompile(`--[a-z][a-z-]*`)
-	secondName     = regexp.MustCompile("`--([a-z-]+)` for `--([a-z-]+)`")
 )
 
 // checkCommands looks up the commands and flags of each command line in the pages, and all those of the reference.
@@ -55,11 +54,6 @@ func (r *release) checkCommands(t *testing.T) (findings []string) {
 		}
 		if command != "" {
 			check(commandReference, command+" "+strings.Join(namedFlag.FindAllString(flagsOfALine.FindString(line), -1), " "))
-		}
-	}
-	for _, names := range secondName.FindAllStringSubmatch(reference, -1) {
-		if !hasBoth(root, names[1], names[2]) {
-			findings = append(findings, commandReference+": the second name --"+names[1]+" is gone")
 		}
 	}
 	return findings
@@ -92,12 +86,6 @@ func hasFlag(cmd *cobra.Command, flag string) bool {
 	return cmd.Flags().ShorthandLookup(flag[1:]) != nil
 }
 
-// hasBoth reports whether cmd or a command below it has both flags.
-func hasBoth(cmd *cobra.Command, one, other string) bool {
-	return cmd.Flag(one) != nil && cmd.Flag(other) != nil ||
-		slices.ContainsFunc(cmd.Commands(), func(below *cobra.Command) bool { return hasBoth(below, one, other) })
-}
-
 func noVariables(string) string { return "" }
 
 // wrongSetting matches a mistake in a settings file's names or types. The samples are parts of files, and name secrets
@@ -109,11 +97,14 @@ func (r *release) checkSettings(t *testing.T) (findings []string) {
 	// This mistake keeps a command from connecting, and shows that wrongSetting fits the parser's words.
 	const planted = "planted_mistake"
 	for _, s := range r.samplesIn(t, "yaml") {
+		if strings.Contains(s.text, "scrape_configs:") { // for Prometheus
+			continue
+		}
 		var mistakes string
 		switch text := s.text + planted + ": 1\n"; s.page {
-		case "docs/run/kubernetes.md", "docs/brokers/kafka.md": // for Helm and KEDA
+		case "docs/run/deploy.md": // for Helm
 			continue
-		case "docs/consume/http.md", "docs/outbox/sql.md":
+		case "docs/consume/sidecar.md", "docs/outbox/outbox.md":
 			var out strings.Builder
 			args := []string{"consume", "--check", "--config", write(t, t.TempDir(), "queues.yaml", text)}
 			cli.Run(t.Context(), cli.Env{Args: args, Stdout: &out, Stderr: &out, Getenv: noVariables})

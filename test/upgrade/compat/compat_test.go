@@ -23,27 +23,16 @@ type deliberateBreak struct {
 }
 
 // deliberateBreaks starts empty again with each release.
-var deliberateBreaks = []deliberateBreak{
-	{"go_names", `^NewResponder is gone`, []string{"NewResponder", "Answer"}},
-	{"go_names", `^Policy.Exhausted is gone`, []string{"Policy.Exhausted", "HoldExhausted"}},
-	{"go_names", `^(holdfast\.)?BatchErrors is gone`, []string{"BatchErrors", "holdfast.Fail"}},
-	{"commands", `--accept-charge is gone`, []string{"--accept-charge", "--allow-side-effects"}},
-	{"commands", `--health-addr is gone`, []string{"--health-addr", "--listen"}},
-	{"commands", `--ladder is gone`, []string{"--ladder", "--backoff"}},
-	{"commands", `--newer-than is gone`, []string{"--newer-than", "--since"}},
-	{"commands", `--watch is gone`, []string{"--watch", "--wait"}},
-	{"protocol", `^a first line without a protocol is refused: .*"protocol":2`, []string{"--stdio", `"protocol":2`}},
-	{"old_tables", `^the tables of 0.0.8 are refused: .*holdfast migrate`, []string{"inbox", "required", "holdfast migrate"}},
-}
+var deliberateBreaks = []deliberateBreak{}
 
 func TestProgramsOfTheLastRelease(t *testing.T) {
 	r := checkOut(t)
 	checks := map[string]func(*testing.T) (findings []string){
 		"go_names":        r.checkGo,
+		"godoc":           r.runGodocExamples,
 		"commands":        r.checkCommands,
 		"settings":        r.checkSettings,
 		"protocol":        r.checkProtocol,
-		"old_tables":      r.checkOldTables,
 		"first_pages":     r.runFirstPages,
 		"first_consumers": r.runFirstConsumers,
 		"examples":        r.runExamples,

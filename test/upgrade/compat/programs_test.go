@@ -6,10 +6,8 @@ package compat
 // code, and then run in a project whose Holdfast is this tree. Only what they lack is run from here.
 
 import (
-	"archive/zip"
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,22 +21,20 @@ import (
 )
 
 const (
-	module   = "github.com/holdfast-mq/holdfast"
-	patience = 2 * time.Minute
+	module        = "github.com/holdfast-mq/holdfast"
+	projectModule = "example.com/reader"
+	patience      = 2 * time.Minute
 )
 
 // newProject returns a user's Go module with the release's pages and examples. Its library and its packages for Python
 // and Node are this tree's. It has the release's layout, because the release's tests find their files by relative paths.
 func (r *release) newProject(t *testing.T) (dir string) {
-	const projectModule = "example.com/reader"
 	dir = t.TempDir()
 	tool(t, r.dir, "sh", "-c", `tar -cf - LICENSE README.md docs examples scripts test/packages/testdata | tar -xf - -C "$0"`, dir)
 	edit := func(name, old, replacement string) {
 		write(t, dir, name, strings.ReplaceAll(read(t, dir, name), old, replacement))
 	}
-	version := "go " + strings.TrimSpace(tool(t, r.today, "go", "list", "-m", "-f", "{{.GoVersion}}"))
-	write(t, dir, "go.mod", fmt.Sprintf("module %s\n%s\n", projectModule, version))
-	write(t, dir, "go.work", fmt.Sprintf("%s\nuse .\nuse %q\n", version, r.today))
+	writeModule(t, dir, r.today)
 	edit("examples/unittest/invoices/invoices_test.go", module+"/examples/", projectModule+"/examples/")
 
 	// The libraries are this tree's too, because only those are in the cache.
@@ -55,23 +51,47 @@ func (r *release) newProject(t *testing.T) (dir string) {
 	must(t, os.RemoveAll(filepath.Join(dir, "examples/tutorial")))
 	edit("docs/start/tutorial.md", "go build ", fmt.Sprintf("go build -C %q ", r.today))
 
-	// A fixture builds this program, which is no example, and which none of the chosen tests runs.
-	write(t, dir, "test/examples/shop/main.go", "package main\n\nfunc main() {}\n")
-	must(t, os.Mkdir(filepath.Join(dir, "test/readme"), 0o700))
+	// A fixture builds the first program, which is no example, and which none of the chosen tests runs. By the second, the
+	// release's tests find the root of their tree.
+	for _, program := range []string{"test/manual/examples/shop/main.go", "cmd/holdfast/main.go"} {
+		write(t, dir, program, "package main\n\nfunc main() {}\n")
+	}
+	must(t, os.Mkdir(filepath.Join(dir, "test/manual/readme"), 0o700))
+	r.redirectCommand(t)
 	return dir
 }
 
+// writeModule makes dir a user's module, which gets its packages from the module in the folder library.
+func writeModule(t *testing.T, dir, library string) {
+	version := "go " + strings.TrimSpace(tool(t, library, "go", "list", "-m", "-f", "{{.GoVersion}}"))
+	write(t, dir, "go.mod", fmt.Sprintf("module %s\n%s\n", projectModule, version))
+	write(t, dir, "go.work", fmt.Sprintf("%s\nuse .\nuse %q\n", version, library))
+}
+
+// commandVariable names the holdfast command that the release's tests run.
+const commandVariable = "HOLDFAST_COMMAND_UNDER_TEST"
+
+// redirectCommand makes the release's tests take their command from commandVariable, instead of building one.
+func (r *release) redirectCommand(t *testing.T) {
+	const file, builds = "internal/testenv/command.go", "return buildCommandOnce()"
+	source := read(t, r.dir, file)
+	if !strings.Contains(source, builds) {
+		t.Fatalf("the release's %s no longer has %q", file, builds)
+	}
+	write(t, r.dir, file, strings.Replace(source, builds, fmt.Sprintf("return os.Getenv(%q), nil", commandVariable), 1))
+}
+
 func (r *release) runFirstPages(t *testing.T) []string {
-	env := []string{commandVariable(t, testenv.Command(t))}
-	return r.compileTests(t, "test/readme").run(t, env,
+	env := []string{commandVariable + "=" + testenv.Command(t)}
+	return r.compileTests(t, "test/manual/readme").run(t, env,
 		"TestTheTutorialWorksAsTyped", "TestTheConsumerGuideCompilesAndItsTestPasses", "TestTheGuideForCodingAgentsWorksAsTyped")
 }
 
 func (r *release) runExamples(t *testing.T) []string {
 	env := serverVariables(t)
 	r.needLibraries(t) // for the interpreters
-	findings := r.compileTests(t, "test/examples").run(t, env,
-		"TestEmbedded_needs_nothing_and_leaves_nothing", "TestEverybroker_runs_where_the_flag_says", "TestOrders_does_what_the_manual_says",
+	findings := r.compileTests(t, "test/manual/examples").run(t, env,
+		"TestEmbedded_needs_nothing_and_leaves_nothing", "TestEverybroker_runs_where_the_flag_says", "TestOrders_does_what_its_README_says",
 		"TestRabbitMQ_ends_when_each_order_is_settled", "TestSidecar_with_a_command", "TestSidecar_with_an_HTTP_endpoint", "TestWorkers_run_as_typed")
 	tool(t, r.project, "go", "test", "./examples/...")
 	return findings
@@ -103,16 +123,6 @@ func (r *release) needLibraries(t *testing.T) {
 	}
 }
 
-// commandVariable tells the release's tests which holdfast command to run, and spares them from building a NATS server.
-func commandVariable(t *testing.T, command string) string {
-	const natsServer = "github.com/nats-io/nats-server/v2"
-	built, err := testenv.BuildTool(natsServer)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return "HOLDFAST_BUILT_TOOLS=" + natsServer + "=" + built + "\n" + module + "/cmd/holdfast=" + command
-}
-
 // serverVariables gives the release's tests this tree's servers and command. Some of them name no management API, so a
 // script does, or the command would try the default port.
 func serverVariables(t *testing.T) []string {
@@ -120,7 +130,7 @@ func serverVariables(t *testing.T) []string {
 	postgres := testenv.NeedPostgres(t)
 	script := fmt.Sprintf("#!/bin/sh\nexport HOLDFAST_MANAGEMENT=%q\nexec %q \"$@\"\n", rabbit.ManagementURL, testenv.Command(t))
 	return []string{
-		commandVariable(t, write(t, t.TempDir(), "holdfast", script)),
+		commandVariable + "=" + write(t, t.TempDir(), "holdfast", script),
 		"HOLDFAST_RABBITMQ4_URL=" + rabbit.URL, "HOLDFAST_RABBITMQ4_MANAGEMENT_URL=" + rabbit.ManagementURL, "HOLDFAST_POSTGRES=" + postgres.URL,
 	}
 }
@@ -135,7 +145,7 @@ type releasedTests struct {
 
 func (r *release) compileTests(t *testing.T, pkg string) releasedTests {
 	binary := filepath.Join(t.TempDir(), "tests")
-	tool(t, r.dir, "go", "test", "-c", "-vet=off", "-ldflags=-s", "-o", binary, "./"+pkg)
+	tool(t, r.dir, "go", "test", "-c", "-vet=off", "-tags=servers,slow", "-ldflags=-s", "-o", binary, "./"+pkg)
 	return releasedTests{binary, filepath.Join(r.project, pkg)}
 }
 
@@ -197,35 +207,15 @@ func shell(t *testing.T, dir string, variables ...string) testenv.CLI {
 	}}
 }
 
-// checkProtocol begins a conversation with the sidecar in both ways that the release's page describes.
-func (r *release) checkProtocol(t *testing.T) (findings []string) {
-	const protocol = `"protocol":2,`
-	first := r.sampleWith(t, "docs/consume/workers.md", protocol)
+// checkProtocol begins a conversation with the sidecar, as the release's page describes it.
+func (r *release) checkProtocol(t *testing.T) []string {
+	first := r.sampleWith(t, "docs/reference/formats.md", `"protocol":2,`)
 	first = strings.Replace(first, `"pid":7`, fmt.Sprint(`"pid":`, os.Getpid()), 1)
-	for name, line := range map[string]string{"with": first, "without": strings.Replace(first, protocol, "", 1)} {
-		sh := shell(t, t.TempDir(), "HOLDFAST_BROKER=embedded:broker", "FIRST="+line)
-		out, _ := sh.Try("holdfast publish --queue orders --declare --body {}", "mkfifo answers",
-			`{ echo "$FIRST"; grep -m 1 attached answers 3>&1 >&2; } | holdfast consume --stdio >answers`) // 3 keeps stdin open
-		if !strings.Contains(out, `{"attached":true}`) {
-			findings = append(findings, "a first line "+name+" a protocol is refused: "+out)
-		}
-	}
-	return findings
-}
-
-// checkOldTables starts a sidecar on the tables of 0.0.8, because the release calls its own migration optional.
-func (r *release) checkOldTables(t *testing.T) []string {
-	dir := t.TempDir()
-	archive, err := zip.OpenReader(filepath.Join(r.dir, "test/upgrade/testdata/987d1566/site.zip"))
-	must(t, err)
-	defer archive.Close()
-	tables, err := fs.ReadFile(archive, "store.db")
-	must(t, err)
-	write(t, dir, "store.db", string(tables))
-	write(t, dir, "queues.yaml", r.sampleWith(t, "docs/outbox/sql.md", "prune:")+"queues: {billing: {exec: cat, declare: true}, mail: {exec: cat, declare: true}}\n")
-	sh := shell(t, dir, "HOLDFAST_BROKER=embedded:broker", "DATABASE_URL=sqlite:store.db")
-	if out, code := sh.Try("holdfast consume --config queues.yaml --until-idle 100ms"); code != testenv.ExitOK {
-		return []string{"the tables of 0.0.8 are refused: " + out}
+	sh := shell(t, t.TempDir(), "HOLDFAST_BROKER=embedded:broker", "FIRST="+first)
+	out, _ := sh.Try("holdfast publish --queue orders --declare --body {}", "mkfifo answers",
+		`{ echo "$FIRST"; grep -m 1 attached answers 3>&1 >&2; } | holdfast consume --stdio >answers`) // 3 keeps stdin open
+	if !strings.Contains(out, `{"attached":true}`) {
+		return []string{"the first line is refused: " + out}
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ func (s *session) IsBlockedByKeys() bool {
 	now := time.Now()
 	return slices.ContainsFunc(s.assigned.partitions, func(p *partition) bool {
 		isBlocked := func(e *entry) bool { return s.isKeyBlocked(p, e, now) }
-		return p.kind == appTopic && p.isBlockedByKeys(ledgerRoom(s.commits.metadataLimit), isBlocked)
+		return p.kind == appTopic && p.isBlockedByKeys(p.room(s.commits.metadataLimit), isBlocked)
 	})
 }
 

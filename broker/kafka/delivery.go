@@ -237,6 +237,7 @@ func (d *delivery) beginSettlement(set broker.Settlement, done func(error)) (pub
 	case d.partition.kind == holdTopic: // its tombstone comes first
 		return true, nil
 	default: // done or discarded; with lingers, the commit may be put off for a moment
+		d.partition.paged.growth.noteSuccess(d.entry.offset)
 		d.acknowledge(commitWaiter{done: done, lingers: d.mayLinger()})
 	}
 	return false, nil

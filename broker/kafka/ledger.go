@@ -48,6 +48,10 @@ type ledger struct {
 
 	// reserved is how many offsets from next on are reserved. Their records need not exist yet.
 	reserved int
+
+	// These are only for a ledger that was put together from a commit and its pages (page.go).
+	inCommit  *ledger // the part that is not in the pages
+	uncounted int64   // the records that have joined tails since their pages were written
 }
 
 // openRecord is a record that is not settled, although later ones may be.
@@ -91,6 +95,11 @@ func (o openRecord) state() uint64 {
 	return uint64(min(o.deliveries, math.MaxInt32-2)) + 1 // capped at what parseLedger accepts
 }
 
+// openRecordOf is the reverse of [openRecord.state].
+func openRecordOf(offset, state int64) openRecord {
+	return openRecord{offset: offset, deliveries: int(max(state-1, 0)), delivered: state > 0}
+}
+
 // maxSize is the most bytes that o takes when it is delivered once more, if the open record before it is at previous. A
 // consumer adds these sizes up, and opens no more records than fit into ledgerRoom. Settling a record can split a run,
 // so each record is counted as a run by itself. Then the sum holds in whichever order they are settled.
@@ -99,6 +108,19 @@ func (o openRecord) maxSize(previous int64) int {
 	gap, tag := uint64(o.offset-previous), 2*nextState+1
 	return varintSize(gap) + varintSize(tag)
 }
+
+// maxSize is the most bytes that the open records and the tails can need.
+func (l ledger) maxSize() (size int) {
+	size, last := sizeOfTails(len(l.tails)), l.next
+	for _, o := range l.open {
+		size += o.maxSize(min(last, o.offset)) // min gives the first one no gap before it
+		last = o.offset
+	}
+	return size
+}
+
+// sizeOfTails allows one more tail for their number, and for the gap before the first open record.
+func sizeOfTails(n int) int { return (n + min(n, 1)) * tailSize }
 
 // varintSize is the length of n as a varint, which has seven bits in each byte. The |1 gives zero a byte too.
 func varintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
@@ -146,7 +168,7 @@ func (l ledger) countInTails() (n int64) {
 	for _, t := range l.tails {
 		n += int64(t.count)
 	}
-	return n
+	return n + l.uncounted
 }
 
 // lowest returns the lowest unsettled offset.
@@ -215,7 +237,7 @@ func sealLedger(prefix string, offset int64, data []byte) string {
 }
 
 // decodeLedger reads a commit. It ignores metadata that is another client's, damaged or made for another offset: the
-// group then resumes at the offset. A negative offset is Kafka's way to say that nothing is committed.
+// group then resumes at the offset. So it does for a [pagedCommit], which says nothing without its pages. A negative offset is Kafka's way to say that nothing is committed.
 func decodeLedger(offset int64, metadata string) ledger {
 	if l, ok := unsealLedger(offset, metadata); ok {
 		return l
@@ -225,7 +247,8 @@ func decodeLedger(offset int64, metadata string) ledger {
 
 func hasLedger(offset int64, metadata string) bool {
 	_, ok := unsealLedger(offset, metadata)
-	return ok
+	_, isPaged := decodePagedCommit(offset, metadata)
+	return ok || isPaged
 }
 
 // emptyLedger returns metadata without an open record: just a last gap of 0. Unlike the empty metadata from encode, it
@@ -253,35 +276,22 @@ func unsealLedger(offset int64, metadata string) (l ledger, ok bool) {
 // parseLedger reads the varints of a ledger, without its checksum.
 func parseLedger(offset int64, data []byte, hasTails bool) (l ledger, ok bool) {
 	l.next = offset
-	ok = true
-	// read takes the next varint from data. It clears ok if there is none, or if it is above most.
-	read := func(most int64) int64 {
-		n, size := binary.Uvarint(data)
-		if size <= 0 || n > uint64(most) {
-			ok = false
-			return 0
-		}
-		data = data[size:]
-		return int64(n)
-	}
+	r := &numberReader{data: data}
+	read := r.number
 	if hasTails {
 		for range read(maxMetadata) {
-			if len(data) < 8 {
-				return l, false
-			}
-			t := keyTail{hash: binary.BigEndian.Uint64(data)}
-			data = data[8:]
+			t := keyTail{hash: binary.BigEndian.Uint64(r.bytes(8))}
 			t.from = offset + read(math.MaxInt64-offset)
 			t.count = int(read(math.MaxInt32))
-			if len(l.tails) > 0 && t.hash <= l.tails[len(l.tails)-1].hash {
+			if r.failed || len(l.tails) > 0 && t.hash <= l.tails[len(l.tails)-1].hash {
 				return l, false
 			}
 			l.tails = append(l.tails, t)
 		}
 	}
-	for ok {
+	for !r.failed {
 		l.next += read(math.MaxInt64 - l.next) // the settled offsets before a run, or after the last
-		if len(data) == 0 {
+		if len(r.data) == 0 {
 			break
 		}
 		tag, length := read(2*math.MaxInt32-1), int64(1) // so that a state fits an int on any platform
@@ -296,9 +306,34 @@ func parseLedger(offset int64, data []byte, hasTails bool) (l ledger, ok bool) {
 			l.reserved = int(min(state, maxOpenRecords))
 		}
 		for range length {
-			l.open = append(l.open, openRecord{offset: l.next, deliveries: int(max(state-1, 0)), delivered: state > 0})
+			l.open = append(l.open, openRecordOf(l.next, state))
 			l.next++
 		}
 	}
-	return l, ok && !slices.ContainsFunc(l.tails, func(t keyTail) bool { return t.from > l.next })
+	return l, !r.failed && !slices.ContainsFunc(l.tails, func(t keyTail) bool { return t.from > l.next })
+}
+
+// numberReader takes stored data apart. After a fault it returns zeros.
+type numberReader struct {
+	data   []byte
+	failed bool
+}
+
+// number takes a varint, which must not be above most.
+func (r *numberReader) number(most int64) int64 {
+	n, size := binary.Uvarint(r.data)
+	if r.failed = r.failed || size <= 0 || n > uint64(most); r.failed {
+		return 0
+	}
+	r.data = r.data[size:]
+	return int64(n)
+}
+
+func (r *numberReader) bytes(n int) []byte {
+	if r.failed = r.failed || len(r.data) < n; r.failed {
+		return make([]byte, n)
+	}
+	taken := r.data[:n]
+	r.data = r.data[n:]
+	return taken
 }

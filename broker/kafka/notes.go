@@ -56,7 +56,10 @@ const (
 	// notePollInterval is how often an owner looks for an operator's notes, while records wait in place.
 	notePollInterval = time.Second
 
-	// noteLoadTimeout bounds how long a partition waits for the notes of its earlier owner.
+	// maxRenewals is how many notes are written again at one poll.
+	maxRenewals = 2000
+
+	// noteLoadTimeout bounds how long a partition waits for the next of its earlier owner's notes.
 	noteLoadTimeout = 10 * time.Second
 
 	// noteClockSkew is how much older than its record a note may seem.
@@ -164,12 +167,12 @@ func (f *failure) parkedByHand(reason broker.Reason) *broker.Capture {
 }
 
 // noteOf returns the owner's note about a record that waits until due.
-func (s *session) noteOf(raw *kgo.Record, f *failure, due time.Time) *kgo.Record {
+func (s *session) noteOf(position string, f *failure, due time.Time) *kgo.Record {
 	kind := noteRetry
 	if f.isHeld {
 		kind = noteHold
 	}
-	out := newNote(s.topology.own[holdTopic].name, kind, positionOf(raw))
+	out := newNote(s.topology.own[holdTopic].name, kind, position)
 	out.Headers = record{headers: out.Headers}.withStamp(f).withCapture(f.capture).headers
 	if f.failedAlone {
 		out.Headers = appendHeader(out.Headers, headerAlone, "true")
@@ -210,7 +213,9 @@ func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
 		return false
 	}
 	if !p.hasNotes {
-		p.needsNotesSince = e.raw.Timestamp
+		if p.needsNotesSince.IsZero() || e.raw.Timestamp.Before(p.needsNotesSince) {
+			p.needsNotesSince = e.raw.Timestamp
+		}
 		r.wake.raise()
 		return true
 	}
@@ -223,19 +228,50 @@ func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
 		}
 	}
 	for _, n := range notes { // afterwards, since a request may have come during the last call
-		p.obey(e, n, now)
+		e.obey(n, now)
 	}
 	return false
 }
 
+// inherit applies a note to a record in the pages. Those are many, so only requests are kept until all notes are read.
+func (e *entry) inherit(n note, queue string, now time.Time) {
+	if n.isRequest() {
+		e.keepNote(n)
+	} else if f, due := n.failure(queue, now); f != nil {
+		f.stamp = cloneRecord(&kgo.Record{Headers: f.stamp}).Headers
+		e.waitAfter(f, due)
+		e.notedAt, e.pagedAt = n.raw.Timestamp, n.position
+	}
+}
+
+// keepNote keeps the last note of each key.
+func (e *entry) keepNote(n note) {
+	n.raw = cloneRecord(n.raw)
+	e.notes = append(slices.DeleteFunc(e.notes, func(other note) bool { return string(other.raw.Key) == string(n.raw.Key) }), n)
+}
+
+// endInheritance is called when all notes of the earlier owner are read.
+func (ks *pagedKeys) endInheritance(now time.Time) {
+	for offset, e := range ks.failed {
+		for _, n := range e.notes {
+			if n.position == e.pagedAt {
+				e.obey(n, now)
+			}
+		}
+		if e.isInherited, e.notes = false, nil; e.failure == nil {
+			delete(ks.failed, offset)
+		}
+	}
+}
+
 // obey applies an operator's note to e.
-func (p *partition) obey(e *entry, n note, now time.Time) {
+func (e *entry) obey(n note, now time.Time) {
 	switch {
 	case e.failure == nil:
 	case n.kind == notePark:
 		e.isParkedByHand, e.due = true, now
 	case n.wakes(e.failure):
-		p.block(e, e.failure.woken(n.stamp()), now)
+		e.waitAfter(e.failure.woken(n.stamp()), now)
 	}
 }
 
@@ -262,6 +298,7 @@ func (r *noteReader) run() {
 		s.mu.Lock()
 		for _, p := range loading {
 			p.hasNotes = true
+			p.paged.endInheritance(time.Now())
 			s.commits.dueNow()
 		}
 		renewed := s.renewNotes(time.Now())
@@ -279,7 +316,7 @@ func (r *noteReader) wanted() (since time.Time, loading []*partition, isNeeded b
 	r.forgetOldOutcomes()
 	isNeeded = len(r.outcomes) > 0
 	for _, p := range s.assigned.partitions {
-		isNeeded = isNeeded || len(p.blockers) > 0
+		isNeeded = isNeeded || len(p.blockers)+len(p.paged.failed) > 0
 		if p.hasNotes || p.needsNotesSince.IsZero() {
 			continue
 		}
@@ -295,8 +332,10 @@ func (r *noteReader) wanted() (since time.Time, loading []*partition, isNeeded b
 // read applies the notes up to the end of the hold topic.
 func (r *noteReader) read(since time.Time) error {
 	s := r.session
-	ctx, cancel := context.WithTimeout(s.ctx, noteLoadTimeout)
+	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+	stalled := time.AfterFunc(noteLoadTimeout, cancel)
+	defer stalled.Stop()
 	if r.log == nil {
 		topic := s.topology.own[holdTopic].name
 		logs, err := s.broker.logs.list(ctx, topic)
@@ -313,8 +352,11 @@ func (r *noteReader) read(since time.Time) error {
 		}
 	}
 	return s.broker.logs.readToEnd(ctx, r.log, &r.next, func(raw *kgo.Record) {
+		stalled.Reset(noteLoadTimeout)
 		if n, isNote := readNote(raw); isNote {
-			n.raw = cloneRecord(raw) // its stamp may be kept for long
+			if n.isRequest() {
+				n.raw = cloneRecord(raw) // its stamp may be kept for long
+			}
 			s.applyNote(n)
 		}
 	})
@@ -330,26 +372,35 @@ func (s *session) applyNote(n note) {
 	if p == nil {
 		return
 	}
-	i, isOpen := slices.BinarySearchFunc(p.open, n.offset, func(e *entry, offset int64) int { return cmp.Compare(e.offset, offset) })
-	if !isOpen || p.open[i].settled {
-		return
-	}
-	switch e := p.open[i]; {
-	case e.isInherited: // keep the last of each key, until the record is read
-		e.notes = append(slices.DeleteFunc(e.notes, func(other note) bool { return string(other.raw.Key) == string(n.raw.Key) }), n)
-	case n.isRequest() && e.raw != nil && n.position == positionOf(e.raw):
-		p.obey(e, n, time.Now())
+	paged := p.paged.failed[n.offset]
+	switch e := cmp.Or(paged, p.findOpen(n.offset)); {
+	case e == nil:
+	case e.isInherited && e == paged:
+		e.inherit(n, s.sub.Queue, time.Now())
+	case e.isInherited: // until the record is read
+		e.keepNote(n)
+	case n.isRequest() && n.position == e.position():
+		e.obey(n, time.Now())
 		s.commits.dueNow()
 	}
+}
+
+// findOpen returns the open record of the commit at an offset, or nil.
+func (p *partition) findOpen(offset int64) *entry {
+	i, _ := slices.BinarySearchFunc(p.open, offset, func(e *entry, offset int64) int { return cmp.Compare(e.offset, offset) })
+	if i == len(p.open) || p.open[i].offset != offset || p.open[i].settled {
+		return nil
+	}
+	return p.open[i]
 }
 
 // renewNotes returns new notes for the records that have waited for long. The lock is held.
 func (s *session) renewNotes(now time.Time) (notes []*kgo.Record) {
 	for _, p := range s.assigned.partitions {
-		for _, e := range p.blockers {
-			if now.Sub(e.notedAt) > noteRenewal && e.due.Sub(now) > time.Minute { // otherwise a newer one may be on its way
+		for e := range p.failedRecords() {
+			if len(notes) < maxRenewals && now.Sub(e.notedAt) > noteRenewal && e.due.Sub(now) > time.Minute { // otherwise a newer one may be on its way
 				e.notedAt = now
-				notes = append(notes, s.noteOf(e.raw, e.failure, e.due))
+				notes = append(notes, s.noteOf(e.position(), e.failure, e.due))
 			}
 		}
 	}

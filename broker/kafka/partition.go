@@ -46,7 +46,9 @@ type entry struct {
 	notes          []note // of an earlier owner, and the answers to those
 	isInherited    bool   // an earlier owner has delivered it, and its notes are not applied yet
 	isParkedByHand bool
-	isEarly        bool // it may run although it is not due
+	isEarly        bool   // it may run although it is not due
+	pagedAt        string // its position, while it is in the pages
+	wasPaged       bool   // it has come back from the pages, and may always go there again
 
 	// The home of a copy is the partition that the failed record came from. A due copy is forwarded to the member that
 	// has that partition, so that it does not run at the same time as another record of its key.
@@ -55,6 +57,14 @@ type entry struct {
 }
 
 func (e *entry) size() int { return recordSize(e.raw) + entryOverhead }
+
+// position returns e's value of [HeaderPosition]. e must have been read, or be in the pages with its failure.
+func (e *entry) position() string {
+	if e.raw == nil {
+		return e.pagedAt
+	}
+	return positionOf(e.raw)
+}
 
 func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
 
@@ -98,6 +108,9 @@ type partition struct {
 	needsCheck   bool
 	parkBelow    map[uint64]int64 // by keyHash: the key's records below this offset are parked
 
+	paged    pagedKeys // the blocked keys for which the commit has no room
+	vanished int       // the unsettled records that the log no longer has, until they are reported
+
 	paused     bool         // its buffer is full
 	revoking   bool         // it is going to another member
 	forwarding int          // copies on their way to another partition
@@ -107,6 +120,9 @@ type partition struct {
 // newPartition takes over from the ledger l of the last commit. Reading starts at its first open record.
 func newPartition(id partitionID, kind topicKind, l ledger) *partition {
 	p := &partition{partitionID: id, kind: kind, next: l.next, changed: true, blockers: map[string]*entry{}, parkBelow: map[uint64]int64{}}
+	p.tails = map[uint64]*tail{}
+	p.paged = pagedKeys{byHash: map[uint64]*pagedKey{}, failed: map[int64]*entry{}, grown: map[uint64]bool{}}
+	p.paged.growth.below = l.lastSettled() + 1
 	for _, o := range l.open {
 		p.open = append(p.open, &entry{openRecord: o, isInherited: o.delivered && kind == appTopic})
 	}
@@ -131,6 +147,7 @@ func (p *partition) firstWanted() int64 {
 // skipTo notes that there are no more records below offset. Compaction or retention has deleted those that were expected.
 func (p *partition) skipTo(offset int64) {
 	for len(p.expected) > 0 && p.expected[0].offset < offset {
+		p.vanished++
 		p.settle(p.expected[0])
 		p.expected = p.expected[1:]
 	}
@@ -192,6 +209,14 @@ func (p *partition) putBack(e *entry) {
 	}
 	p.waiting = slices.Insert(p.waiting, at, e)
 	p.bytes += e.size()
+}
+
+// insertOpen makes a record below the ledger's end open again, and buffers it.
+func (p *partition) insertOpen(e *entry) {
+	at, _ := slices.BinarySearchFunc(p.open, e, byOffset)
+	p.open = slices.Insert(p.open, at, e)
+	p.putBack(e)
+	p.changed = true
 }
 
 // discard settles the waiting records that gone selects.
@@ -298,7 +323,7 @@ func (p *partition) dropClaimed(n int, skipped []*entry) {
 			p.enter(e)
 		}
 	}
-	if len(p.tails) > 0 {
+	if p.mayHaveTails() {
 		skipped = slices.DeleteFunc(skipped, func(e *entry) bool { return e.settled })
 	}
 	// Drop the claimed records, and keep the skipped ones at the front. After the cut, just as many cleared places are
@@ -319,12 +344,9 @@ func (p *partition) enter(e *entry) {
 	p.next = e.offset + 1
 }
 
-// ledgerSize returns the most bytes that the open records can need, and the offset of the last.
+// ledgerSize is [ledger.maxSize] without a snapshot. It also returns the offset of the last open record.
 func (p *partition) ledgerSize() (size int, last int64) {
-	last = p.next
-	if len(p.tails) > 0 {
-		size = (1 + len(p.tails)) * tailSize // one more for their number, and for the gap before the first open record
-	}
+	size, last = sizeOfTails(len(p.tails)), p.next
 	for _, e := range p.open {
 		if !e.settled {
 			size += e.maxSize(min(last, e.offset)) // min gives the first one no gap before it
@@ -352,7 +374,7 @@ func (p *partition) advance() {
 	}
 }
 
-// snapshot returns the ledger to commit. The next call overwrites it.
+// snapshot returns the ledger, without the keys in pages. The next call overwrites it.
 func (p *partition) snapshot() ledger {
 	p.open = slices.DeleteFunc(p.open, func(e *entry) bool { return e.settled })
 	p.lastSnapshot = p.lastSnapshot[:0]
@@ -378,6 +400,7 @@ func (p *partition) rewind(offset int64) {
 	p.open = slices.DeleteFunc(p.open, later)
 	p.expected = nil
 	p.rewindTails(offset)
+	p.paged.truncate(offset)
 	clear(p.parkBelow)
 	p.expiring = min(p.expiring, offset)
 	p.next = min(p.next, offset)

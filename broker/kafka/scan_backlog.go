@@ -82,6 +82,9 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if err != nil {
 		return nil, err
 	}
+	if group.paged, err = b.logs.pagedLedgersOf(ctx, group.commits); err != nil {
+		return nil, err
+	}
 	info, err := b.cluster.describeGroup(ctx, src.group)
 	if err != nil {
 		return nil, err

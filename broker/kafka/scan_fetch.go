@@ -22,6 +22,9 @@ const (
 	// scanFetchBytes bounds one fetch. Larger records can still be read: a broker always returns at least one batch.
 	scanFetchBytes = 1 << 20
 
+	// minFetchBytes is for a fetch of one record.
+	minFetchBytes = 4 << 10
+
 	// Kafka's isolation levels. With isolationCommitted, a partition ends before its first open transaction.
 	isolationUncommitted = 0
 	isolationCommitted   = 1
@@ -47,6 +50,8 @@ type partitionLog struct {
 	kind   topicKind // an application's topic, or which of the driver's own
 	gone   offsetSet // records that an operator has removed, or that a group has finished
 	ledger ledger    // of the group, if there is one; the records of its tails wait, although they are in gone
+
+	fetchBytes int32 // of each fetch; 0 is scanFetchBytes
 }
 
 // retryTransient repeats a request that fails with a transient error, as while a partition has no leader, for up to
@@ -199,7 +204,7 @@ func (l logReader) fetchFromLeader(ctx context.Context, p *partitionLog, offset 
 	wanted := kmsg.NewFetchRequestTopicPartition()
 	wanted.Partition = p.partition
 	wanted.FetchOffset = offset
-	wanted.PartitionMaxBytes = scanFetchBytes
+	wanted.PartitionMaxBytes = cmp.Or(p.fetchBytes, scanFetchBytes)
 	req := kmsg.NewPtrFetchRequest()
 	req.IsolationLevel = isolationCommitted
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic, TopicID: p.topicID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -48,8 +47,8 @@ func (b *Broker) findInPlace(ctx context.Context, topic string) ([]waitingInPlac
 		return nil, err
 	}
 	// The offsets are read after the notes, so that none seems to be settled.
-	found, settled, err := b.names.matchNotes(notes, topic, func(group string) (kadm.OffsetResponses, error) {
-		return b.cluster.groupOffsets(ctx, group)
+	found, settled, err := b.names.matchNotes(notes, topic, func(group string) (sourceInfo, error) {
+		return b.cluster.groupLedgers(ctx, group)
 	})
 	if err != nil {
 		return nil, err
@@ -64,7 +63,7 @@ func (b *Broker) findInPlace(ctx context.Context, topic string) ([]waitingInPlac
 // matchNotes looks up the notes of a hold topic in the ledgers of their groups. It returns those whose record waits in
 // place, and those whose record is settled.
 func (n names) matchNotes(
-	notes []note, topic string, offsetsOf func(group string) (kadm.OffsetResponses, error),
+	notes []note, topic string, ledgersOf func(group string) (sourceInfo, error),
 ) (found []waitingInPlace, settled []note, err error) {
 	groups := map[string]*groupLedgers{}
 	for _, one := range notes {
@@ -74,11 +73,11 @@ func (n names) matchNotes(
 			continue
 		}
 		if groups[src.group] == nil {
-			commits, err := offsetsOf(src.group)
+			group, err := ledgersOf(src.group)
 			if err != nil {
 				return nil, nil, err
 			}
-			groups[src.group] = &groupLedgers{sourceInfo{commits: commits}, map[partitionID]ledger{}}
+			groups[src.group] = &groupLedgers{group, map[partitionID]ledger{}}
 		}
 		l := groups[src.group].of(one.partitionID)
 		switch o, isOpen := l.find(one.offset); {

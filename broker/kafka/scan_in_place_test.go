@@ -36,7 +36,7 @@ func TestMatchNotes_decodes_each_ledger_once(t *testing.T) {
 			commits["orders"][p] = kadm.OffsetResponse{Offset: kadm.Offset{At: at, Metadata: metadata}}
 		}
 		return testing.AllocsPerRun(5, func() {
-			found, settled, err := n.matchNotes(notes, hold, func(string) (kadm.OffsetResponses, error) { return commits, nil })
+			found, settled, err := n.matchNotes(notes, hold, func(string) (sourceInfo, error) { return sourceInfo{commits: commits}, nil })
 			if err != nil || len(found) != notesEach || len(settled) != notesEach {
 				t.Fatalf("%d waiting, %d settled, error %v; want %d of each", len(found), len(settled), err, notesEach)
 			}

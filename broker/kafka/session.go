@@ -23,6 +23,7 @@ import (
 //	forward   session_forward.go  a due copy moves to the owner of its source partition
 //	claim     session_claim.go    its ledger counts a delivery
 //	fold      session_tails.go    behind a blocked key, it leaves the memory, and is read again later
+//	page      page_move.go        so it does if more keys are blocked than a commit can list
 //	commit    session_commit.go   one commit at a time carries all claims and settlements
 //	                              under steady traffic, a delivery is committed before its record arrives
 //	receive   this file           once no other record of its key is open
@@ -67,6 +68,7 @@ type session struct {
 	watcher   *topicWatcher // notices changes of the topics, and deletes finished copies
 	holds     *holdReader   // looks ahead for held copies that an operator has removed
 	tails     *tailReader   // fetches the records of a key again when it is free
+	pager     *pager        // moves blocked keys into pages, and back
 	retention *retentionGuard
 	notes     *noteReader
 	notices   *notifier
@@ -128,7 +130,8 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	s.commits = newCommitter(s)
 	s.watcher = &topicWatcher{session: s, checkNow: make(signal, 1)}
 	s.holds = &holdReader{s, make(signal, 1)}
-	s.tails = &tailReader{s, make(signal, 1), map[partitionID]*partitionLog{}}
+	s.tails = &tailReader{s, make(signal, 1), newSourceReader(s)}
+	s.pager = newPager(s)
 	s.notes = &noteReader{session: s, wake: make(signal, 1), outcomes: map[string]*heldOutcome{}}
 	s.retention = &retentionGuard{s, make(signal, 1)}
 	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
@@ -368,11 +371,13 @@ func (n *notifier) notify(kind broker.NoticeKind, text string) {
 	}
 }
 
-// warn reports a fault, at most once a minute for each format. The session's lock is not held.
-func (n *notifier) warn(format string, args ...any) {
+// warn reports a fault, at most once a minute for each format, and says whether it did. The session's lock is not held.
+func (n *notifier) warn(format string, args ...any) bool {
 	last, _ := n.warned.Load(format)
-	if at, _ := last.(time.Time); time.Since(at) > time.Minute {
-		n.warned.Store(format, time.Now())
-		n.notify(broker.NoticeWarning, fmt.Sprintf(format, args...))
+	if at, _ := last.(time.Time); time.Since(at) <= time.Minute {
+		return false
 	}
+	n.warned.Store(format, time.Now())
+	n.notify(broker.NoticeWarning, fmt.Sprintf(format, args...))
+	return true
 }

@@ -86,12 +86,12 @@ func (s *session) claimInTurn(choose func(*partition, *entry) choice) {
 		withRecords += min(len(p.waiting), 1) // counts the partitions that have any
 	}
 	share := max(minShare, s.prefetch/max(withRecords, 1))
-	room := ledgerRoom(s.commits.metadataLimit) // in bytes; a partition claims no more than its ledger can list
 	// Go on until all partitions in a row have had less than their share. A full share restarts the count.
 	for exhausted := 0; exhausted < len(s.assigned.partitions) && s.freeSlots() > 0; {
 		s.assigned.turn %= len(s.assigned.partitions)
 		p := s.assigned.partitions[s.assigned.turn]
 		s.assigned.turn++
+		room := p.room(s.commits.metadataLimit) // in bytes; a partition claims no more than its commit can list
 		entries := p.claim(min(share, s.freeSlots()), room, func(e *entry) choice { return choose(p, e) })
 		for _, e := range entries {
 			s.claimed = append(s.claimed, s.newDelivery(p, e))
@@ -147,9 +147,9 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 	return take
 }
 
-// isBlocked reports whether e must wait for another record of its key that is slow, or has failed.
+// isBlocked reports whether e must wait for another record of its key that is slow, has failed, or is in pages.
 func (s *session) isBlocked(p *partition, e *entry, now time.Time) bool {
-	if blocker := p.blockers[e.key]; blocker != nil && blocker != e {
+	if blocker := p.blockers[e.key]; blocker != nil && blocker != e || p.paged.holdsBack(e) {
 		return true
 	}
 	holder := s.keys[e.key]
@@ -351,7 +351,7 @@ func (s *session) AllowReservations() {
 func (s *session) reserve(now time.Time) {
 	r := &s.reserver
 	free := s.freeSlots()
-	behind := func(p *partition) bool { return p.kind == appTopic && len(p.waiting)+len(p.tails) > 0 }
+	behind := func(p *partition) bool { return p.kind == appTopic && (len(p.waiting) > 0 || p.mayHaveTails()) }
 	steady := r.allowed && free > 0 && r.arrivals.value(now) >= minArrivals
 	r.active = steady && !slices.ContainsFunc(s.assigned.partitions, behind)
 	if !r.active {
@@ -424,7 +424,7 @@ func (s *session) claimReserved(p *partition, now time.Time) {
 	}
 	// A settled record has freed its slot here, but the consumer counts it until the settlement is confirmed.
 	free := max(s.freeSlots()-s.settling, 0)
-	for _, e := range p.claim(free, ledgerRoom(s.commits.metadataLimit), func(e *entry) choice {
+	for _, e := range p.claim(free, p.room(s.commits.metadataLimit), func(e *entry) choice {
 		if p.hasReserved(e) && s.choose(p, e, now) == take { // choose applies the rules for any record
 			return take
 		}

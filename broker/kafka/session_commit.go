@@ -334,7 +334,7 @@ func (c *committer) begin() (commitRound, error) {
 	for i, p := range s.assigned.partitions {
 		provesMembership := renew && i == 0
 		if p.changed || provesMembership {
-			offset, metadata := p.snapshot().encode(c.metadataLimit)
+			offset, metadata := p.encode(c.metadataLimit)
 			// The metadata is empty if the offset says it all. But on the driver's retry and hold topics, a commit
 			// without a ledger counts as an operator's reset of the offsets.
 			if metadata == "" && p.kind != appTopic {

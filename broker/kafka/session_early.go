@@ -44,8 +44,8 @@ func (s *session) RunAllEarly() {
 func (s *session) heldInPlace() (held []*entry) {
 	now := time.Now()
 	for _, p := range s.assigned.partitions {
-		for _, e := range p.blockers {
-			isWaiting := e.deliveries == 0 // otherwise it runs, and a call that hangs must not keep the others from their turn
+		for e := range p.failedRecords() {
+			isWaiting := e.deliveries == 0 || e.pagedAt != "" // otherwise it runs, and a call that hangs must not keep the others from their turn
 			if e.failure.mayRunEarly && e.due.After(now) && isWaiting && !e.waitsInConsumer() {
 				held = append(held, e)
 			}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -139,6 +140,7 @@ func (s *session) join() error {
 	s.goroutines.Go(s.holds.run)     // notices held copies that an operator has removed
 	s.goroutines.Go(s.forwarder.run) // moves due copies to the members that should run them
 	s.goroutines.Go(s.tails.run)
+	s.goroutines.Go(s.pager.run)
 	s.goroutines.Go(s.notes.run)
 	s.goroutines.Go(s.retention.run)
 	// This one reports the outcomes of replayed messages.
@@ -223,6 +225,9 @@ type groupMember struct {
 	assignor        string  // the rule by which the group divides its partitions
 	guessedAssignor bool    // none is configured, and the coordinator has named none
 
+	// adding is held while new partitions are prepared. The client can revoke them meanwhile, which must wait.
+	adding sync.Mutex
+
 	// The session's lock guards these.
 	id         string    // empty until it has joined
 	validUntil time.Time // the coordinator cannot have dropped the member before then
@@ -252,41 +257,75 @@ func (m *groupMember) onAssigned(_ context.Context, client *kgo.Client, _ map[st
 // onOffsetsFetched adds the newly assigned partitions, when the client has fetched their commits.
 func (m *groupMember) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *kmsg.OffsetFetchResponse) error {
 	s := m.session
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	m.adding.Lock()
+	defer m.adding.Unlock()
+	var added []*partition
 	for _, group := range resp.Groups {
 		for _, t := range group.Topics {
-			topic := s.topology.consumed.find(t.Topic, t.TopicID) // the answer has either the name or the id
-			if topic == nil {
-				return kerr.UnknownTopicID
-			}
 			for _, commit := range t.Partitions {
-				if err := m.addPartition(topic, commit); err != nil {
+				p, err := m.takeOver(t, commit)
+				if err != nil {
 					return err
+				}
+				if p != nil {
+					added = append(added, p)
 				}
 			}
 		}
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.assigned.set(append(s.assigned.partitions, added...))
 	s.commits.dueNow()
+	if slices.ContainsFunc(added, func(p *partition) bool { return !p.paged.isEmpty() }) {
+		s.notes.wake.raise()
+		s.pager.wake.raise()
+	}
 	return nil
 }
 
-// addPartition adds a partition with the ledger of its commit, unless the session has it already. The lock is held.
-func (m *groupMember) addPartition(topic *consumedTopic, commit kmsg.OffsetFetchResponseGroupTopicPartition) error {
+// takeOver returns a partition with the ledger of its commit, or nil if the session has it already.
+func (m *groupMember) takeOver(t kmsg.OffsetFetchResponseGroupTopic, commit kmsg.OffsetFetchResponseGroupTopicPartition) (*partition, error) {
 	s := m.session
+	metadata := *cmp.Or(commit.Metadata, new("")) // it may be nil
+	p, err := m.partitionOf(t, commit, metadata)
+	paged, isPaged := decodePagedCommit(commit.Offset, metadata)
+	if p == nil || !isPaged || p.kind != appTopic {
+		return p, err
+	}
+	keys, err := s.broker.logs.pagedKeysOf(s.ctx, paged)
+	switch {
+	case errors.Is(err, errPageMissing):
+		s.notices.notify(broker.NoticeWarning, fmt.Sprintf("partition %d of topic %s: %v, so all records from offset %d on run again, also after newer ones of their keys",
+			p.index, p.topic, err, commit.Offset))
+		return p, nil
+	case err != nil:
+		return nil, err
+	}
+	return newPagedPartition(p.partitionID, paged, keys), nil
+}
+
+// partitionOf is takeOver without reading pages.
+func (m *groupMember) partitionOf(t kmsg.OffsetFetchResponseGroupTopic, commit kmsg.OffsetFetchResponseGroupTopicPartition, metadata string) (*partition, error) {
+	s := m.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	topic := s.topology.consumed.find(t.Topic, t.TopicID) // the answer has either the name or the id
+	if topic == nil {
+		return nil, kerr.UnknownTopicID
+	}
 	id := partitionID{topic.name, commit.Partition}
 	if commit.ErrorCode != 0 || s.assigned.partition(id) != nil {
-		return kerr.ErrorForCode(commit.ErrorCode) // nil for the code 0
+		return nil, kerr.ErrorForCode(commit.ErrorCode) // nil for the code 0
 	}
-	l := decodeLedger(commit.Offset, *cmp.Or(commit.Metadata, new(""))) // the metadata may be nil
+	l := decodeLedger(commit.Offset, metadata)
 	// If nothing is committed, begin at the offset that was chosen when the session was opened. A partition that was
 	// added since has none, and begins at 0.
 	if commit.Offset < 0 {
 		l.next = s.topology.start[id]
 	}
 	topic.partitions = max(topic.partitions, int(id.index)+1) // the topic may have grown since it was described
-	s.assigned.set(append(s.assigned.partitions, newPartition(id, topic.kind, l)))
-	return nil
+	return newPartition(id, topic.kind, l), nil
 }
 
 // fetchOffsets makes the client start each new partition at the first open record of its ledger (p.read).
@@ -314,11 +353,13 @@ func (m *groupMember) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[
 	if len(revoked) == 0 {
 		return
 	}
+	m.adding.Lock()
 	s.mu.Lock()
 	for _, p := range s.assigned.partitions {
 		p.revoking = slices.Contains(revoked[p.topic], p.index)
 	}
 	s.mu.Unlock()
+	m.adding.Unlock()
 
 	limited, cancel := context.WithTimeout(ctx, s.broker.conf.RevokeTimeout)
 	defer cancel()
@@ -431,8 +472,10 @@ func (s *session) Peers(ctx context.Context) (peers optional.Peers, err error) {
 	}
 	for topic, partitions := range commits {
 		for _, commit := range partitions {
-			l := decodeLedger(commit.At, commit.Metadata) // the commit's metadata lists the records that are not settled yet
-			settled := l.countSettled()
+			settled := decodeLedger(commit.At, commit.Metadata).countSettled()
+			if paged, isPaged := decodePagedCommit(commit.At, commit.Metadata); isPaged {
+				settled = paged.rest.countSettled() - paged.records
+			}
 			if s.topology.consumed[topic] != nil {
 				peers.Progress += settled
 			}

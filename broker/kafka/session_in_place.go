@@ -53,7 +53,7 @@ func (d *delivery) asCopy() *kgo.Record {
 func (d *delivery) settleInPlace(set broker.Settlement, done func(error)) {
 	s, f := d.session, d.newFailure(set)
 	due := d.nextDue(f, s.copyDelay(set))
-	s.copies.add(s.noteOf(d.raw, f, due), s.copyBatchSize(), func(err error) {
+	s.copies.add(s.noteOf(positionOf(d.raw), f, due), s.copyBatchSize(), func(err error) {
 		s.warnIfUnnoted(err)
 		d.wait(f, due, done)
 	})
@@ -102,11 +102,15 @@ func (d *delivery) wait(f *failure, due time.Time, done func(error)) {
 
 // block makes e wait until due, and the later records of its key until e is settled.
 func (p *partition) block(e *entry, f *failure, due time.Time) {
+	e.waitAfter(f, due)
+	p.blockers[e.blockerKey()] = e
+}
+
+func (e *entry) waitAfter(f *failure, due time.Time) {
 	e.failure, e.due, e.isEarly = f, due, false
 	if e.isParkedByHand { // while it was running
 		e.due = time.Time{}
 	}
-	p.blockers[e.blockerKey()] = e
 }
 
 // unblock frees e's key, if e has blocked it.

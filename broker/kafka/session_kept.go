@@ -19,7 +19,7 @@ func (s *session) keepsFailures() bool { return s.sub.CallerOrders || s.sub.Stri
 
 // waitsInConsumer reports whether e has failed, and is delivered before it is due: otherwise the consumer could not
 // know which records must wait behind it.
-func (e *entry) waitsInConsumer() bool { return e.failure != nil && e.key == "" }
+func (e *entry) waitsInConsumer() bool { return e.failure != nil && e.key == "" && e.pagedAt == "" }
 
 // blockerKey is e's key in partition.blockers. A record without a key blocks nothing there.
 func (e *entry) blockerKey() string {
@@ -43,7 +43,7 @@ func (d *delivery) NoteWait(set broker.Settlement, due time.Time) {
 	if !isOurs {
 		return
 	}
-	s.copies.add(s.noteOf(d.raw, f, due), s.copyBatchSize(), func(err error) {
+	s.copies.add(s.noteOf(positionOf(d.raw), f, due), s.copyBatchSize(), func(err error) {
 		s.warnIfUnnoted(err)
 		s.mu.Lock()
 		defer s.mu.Unlock()

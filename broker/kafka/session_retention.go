@@ -7,8 +7,8 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -87,7 +87,7 @@ func (g *retentionGuard) check(topic string, partitions []*partition) {
 	for _, p := range partitions {
 		s.mu.Lock()
 		p.needsCheck, p.expiringAt = false, time.Now() // a failed check must not stop the partition
-		waitsFrom := p.firstTail()
+		waitsFrom := p.firstInLog()
 		if int(p.index) < len(expiring) {
 			p.expiring, p.retryTime = expiring[p.index], keeps.retryTime()
 			p.releaseExpiring(time.Now())
@@ -154,16 +154,19 @@ func (g *retentionGuard) findExpiring(topic string, keeps retention) (logs []*pa
 	return logs, expiring, nil
 }
 
-// firstTail returns the lowest offset of p's tails, or the highest of all offsets.
-func (p *partition) firstTail() int64 {
+// firstInLog returns the lowest offset of p's tails and pages, or the highest of all offsets.
+func (p *partition) firstInLog() int64 {
 	first := int64(math.MaxInt64)
+	if !p.paged.isEmpty() {
+		first = p.paged.lowest
+	}
 	for _, t := range p.tails {
 		first = min(first, t.from())
 	}
 	return first
 }
 
-func (p *partition) hasBlockedKeys() bool { return len(p.tails)+len(p.blockers) > 0 }
+func (p *partition) hasBlockedKeys() bool { return p.mayHaveTails() || len(p.blockers) > 0 }
 
 // releaseExpiring has the expiring records of each blocked key parked, from its oldest on. The first retries are spared,
 // since a group that starts at the beginning of its topic has only expiring records at first.
@@ -173,7 +176,7 @@ func (p *partition) releaseExpiring(now time.Time) {
 			p.parkBelow[hash] = p.expiring
 		}
 	}
-	for _, e := range p.blockers {
+	for e := range p.failedRecords() {
 		if p.expiresWhileWaiting(e, now) && !e.waitsInConsumer() { // the consumer replaces that one by a copy
 			p.parkBelow[e.tailHash()] = p.expiring
 		}
@@ -181,12 +184,13 @@ func (p *partition) releaseExpiring(now time.Time) {
 			e.due = now
 		}
 	}
-	for hash, below := range p.parkBelow {
-		waitsBelow := func(e *entry) bool { return !e.settled && e.offset < below && e.tailHash() == hash }
-		if t := p.tails[hash]; (t == nil || t.from() >= below) && !slices.ContainsFunc(p.open, waitsBelow) {
-			delete(p.parkBelow, hash)
-		}
-	}
+	firstOpen := p.firstOpenByKey()
+	maps.DeleteFunc(p.parkBelow, func(hash uint64, below int64) bool {
+		first, isOpen := firstOpen[hash]
+		t, k := p.tails[hash], p.paged.byHash[hash]
+		waitsBelow := isOpen && first < below || t != nil && t.from() < below || k != nil && k.first() < below
+		return !waitsBelow
+	})
 }
 
 // expiresWhileWaiting reports whether retention may delete e, which has failed, before it succeeds. All its waits count

@@ -7,6 +7,8 @@ package kafka
 //
 // When the key is free again, a second reader fetches its records from the log. The session reopens them, a few at a
 // time, and the tail ends when it has caught up. The main reader never goes back, so other keys do not wait for that.
+//
+// A commit has room for about 120 tails. Further keys go into pages, with their tails: see paged_keys.go.
 
 import (
 	"cmp"
@@ -83,14 +85,25 @@ func (t *tail) keep(r *kgo.Record) {
 	t.scanned = r.Offset + 1
 }
 
+// below returns a new tail with t's records below an offset, which is above its start.
+func (t *tail) below(offset int64) *tail {
+	from := t.from()
+	return &tail{count: int(min(int64(t.count), offset-from)), scanned: from, end: min(t.end, offset)}
+}
+
 // The session's lock is held in this section.
+
+func (p *partition) mayHaveTails() bool { return len(p.tails) > 0 || !p.paged.isEmpty() }
+
+// anyTail returns a key's tail, in the commit or in the pages, or nil. No key has both.
+func (p *partition) anyTail(hash uint64) *tail { return cmp.Or(p.tails[hash], p.paged.tailOf(hash)) }
 
 // tailOf returns the tail to which e belongs, or nil.
 func (p *partition) tailOf(e *entry) *tail {
-	if len(p.tails) == 0 {
+	if !p.mayHaveTails() {
 		return nil
 	}
-	if t := p.tails[e.tailHash()]; t != nil && e.offset >= t.from() {
+	if t := p.anyTail(e.tailHash()); t != nil && e.offset >= t.from() {
 		return t
 	}
 	return nil
@@ -105,6 +118,7 @@ func (p *partition) joinTail(t *tail, e *entry) {
 	}
 	t.count++
 	t.end = max(t.end, e.offset+1)
+	p.paged.noteJoin(e.hash, t)
 	p.settle(e)
 }
 
@@ -142,26 +156,38 @@ func (p *partition) fold(room int, use func(*entry) keyUse) (folded bool) {
 		fewest = 1
 	}
 	gone := 0
+	used, _ := p.ledgerSize()
 	for _, b := range p.backlogsOf(nearest, use) {
 		isWanted := b.use == keyBlocked || b.use == keyBusy && gone < len(nearest)/2
 		fits := p.tails[b.hash] != nil || (len(p.tails)+1)*tailSize <= room*3/4 // the rest is for the records that block them
-		if b.count < fewest || !isWanted || !fits {
+		growth := -2 * b.open                                                   // each takes two bytes at least, and a short tail takes more than its records
+		if p.tails[b.hash] == nil {
+			growth += sizeOfTails(len(p.tails)+1) - sizeOfTails(len(p.tails))
+		}
+		if b.count < fewest || !isWanted || !fits || growth > max(room-room/16-used, 0) {
 			continue
 		}
+		used += growth
 		p.beginTail(b.hash, min(b.from, p.next))
 		gone += b.count
 		folded = true
 	}
-	p.waiting = slices.DeleteFunc(p.waiting, func(e *entry) bool {
-		t := p.tailOf(e)
-		if t == nil || e.offset >= p.next { // the later ones join as the ledger's end passes them
-			return false
-		}
-		p.bytes -= e.size()
-		p.joinTail(t, e)
-		return true
-	})
+	p.joinTails()
 	return folded
+}
+
+// joinTails gives new tails their waiting records, and drops the entries that have left the ledger from the buffer.
+func (p *partition) joinTails() {
+	p.waiting = slices.DeleteFunc(p.waiting, func(e *entry) bool {
+		if e.settled || e.offset >= p.next { // the later ones join as the ledger's end passes them
+			return e.settled
+		}
+		if t := p.tailOf(e); t != nil {
+			p.bytes -= e.size()
+			p.joinTail(t, e)
+		}
+		return e.settled
+	})
 }
 
 // tailCandidate is the run of a key's waiting records that could become a tail.
@@ -169,6 +195,7 @@ type tailCandidate struct {
 	hash  uint64
 	from  int64
 	count int
+	open  int // how many of them the ledger lists
 	use   keyUse
 }
 
@@ -176,7 +203,7 @@ type tailCandidate struct {
 func (p *partition) backlogsOf(records []*entry, use func(*entry) keyUse) []*tailCandidate {
 	byHash := map[uint64]*tailCandidate{}
 	for _, e := range records {
-		if e.key == "" || p.tailOf(e) != nil {
+		if e.key == "" || p.tailOf(e) != nil || p.paged.has(e.tailHash()) {
 			continue
 		}
 		b := byHash[e.tailHash()]
@@ -185,7 +212,7 @@ func (p *partition) backlogsOf(records []*entry, use func(*entry) keyUse) []*tai
 			byHash[e.hash] = b
 		}
 		if e.mustStayOpen() || e.offset < p.expiring {
-			b.count = 0             // a tail has all records from its start on, so it must begin after this one
+			b.count, b.open = 0, 0  // a tail has all records from its start on, so it must begin after this one
 			if e.offset >= p.next { // and none can begin beyond the ledger's end
 				b.use = keyIdle
 			}
@@ -193,6 +220,9 @@ func (p *partition) backlogsOf(records []*entry, use func(*entry) keyUse) []*tai
 		}
 		if b.count++; b.count == 1 {
 			b.from = e.offset
+		}
+		if e.offset < p.next {
+			b.open++
 		}
 	}
 	return slices.SortedFunc(maps.Values(byHash), func(a, b *tailCandidate) int {
@@ -205,9 +235,6 @@ func (p *partition) beginTail(hash uint64, from int64) {
 	t := &tail{scanned: from, end: from}
 	if earlier := p.tails[hash]; earlier != nil {
 		t.count, t.scanned, t.end = earlier.count, min(from, earlier.from()), earlier.end
-	}
-	if p.tails == nil {
-		p.tails = map[uint64]*tail{}
 	}
 	p.tails[hash] = t
 	p.changed = true
@@ -225,12 +252,12 @@ func (p *partition) reopen(room int, isBlocked func(*entry) bool) (needsReader b
 	widest := min(max((room-len(p.tails)*tailSize)/2/reopenedSize/len(p.tails), 1), maxWindow)
 	for _, hash := range slices.Sorted(maps.Keys(p.tails)) {
 		t := p.tails[hash]
-		t.resizeWindow(blocked[hash], open[hash], widest)
+		t.resizeWindow(blocked[hash] || p.paged.has(hash), open[hash], widest)
 		for n := open[hash]; n < t.window && len(t.fetched) > 0 && used+reopenedSize <= room; n++ {
 			p.reopenFirst(t)
 			used += reopenedSize
 		}
-		if t.window > 0 && len(t.fetched) == 0 && t.scanned >= t.end {
+		if t.window > 0 && len(t.fetched) == 0 && t.scanned >= t.end && !p.paged.isEntering(p.next) {
 			delete(p.tails, hash)
 			p.changed = true
 		} else {
@@ -267,10 +294,7 @@ func (p *partition) reopenFirst(t *tail) {
 	e := &entry{openRecord: openRecord{offset: raw.Offset}, raw: raw, key: string(raw.Key)}
 	t.bytes -= e.size()
 	t.count = max(t.count-1, 0)
-	at, _ := slices.BinarySearchFunc(p.open, e, byOffset)
-	p.open = slices.Insert(p.open, at, e)
-	p.putBack(e)
-	p.changed = true
+	p.insertOpen(e)
 }
 
 func (p *partition) needsRecords(t *tail) bool {
@@ -308,15 +332,15 @@ func (p *partition) fillTails(tails map[uint64]*tail, at int64, page fetchedPage
 // rewindTails forgets the records from offset on. It makes new tails, so that no page from before reaches them.
 func (p *partition) rewindTails(offset int64) {
 	for hash, t := range p.tails {
-		if from := t.from(); from < offset {
-			p.tails[hash] = &tail{count: int(min(int64(t.count), offset-from)), scanned: from, end: min(t.end, offset)}
+		if t.from() < offset {
+			p.tails[hash] = t.below(offset)
 		} else {
 			delete(p.tails, hash)
 		}
 	}
 }
 
-// foldStopped makes tails in the source's partitions that have stopped.
+// foldStopped makes tails in the source's partitions that have stopped. Where that does not help, it asks for pages.
 func (s *session) foldStopped(now time.Time) {
 	for _, p := range s.assigned.partitions {
 		stopped, askAt := p.hasStopped(now)
@@ -326,9 +350,12 @@ func (s *session) foldStopped(now time.Time) {
 			s.commits.wakeBy(askAt)
 		case !stopped || p.kind != appTopic || p.revoking:
 		case s.retention.awaitsCheck(p, now): // it says which records must stay in memory
-		case p.fold(ledgerRoom(s.commits.metadataLimit), s.keyUses(p, now)):
+		case p.fold(p.room(s.commits.metadataLimit), s.keyUses(p, now)):
 			p.crowdedAt = time.Time{}
 			s.commits.dueNow()
+		default:
+			p.paged.isStopped = true
+			s.pager.wake.raise()
 		}
 	}
 }
@@ -353,7 +380,7 @@ func (s *session) keyUses(p *partition, now time.Time) func(*entry) keyUse {
 // reopenTails is [partition.reopen] for all partitions.
 func (s *session) reopenTails(now time.Time) {
 	for _, p := range s.assigned.partitions {
-		if p.reopen(ledgerRoom(s.commits.metadataLimit), func(e *entry) bool { return s.isKeyBlocked(p, e, now) }) {
+		if p.reopen(p.room(s.commits.metadataLimit), func(e *entry) bool { return s.isKeyBlocked(p, e, now) }) {
 			s.tails.wake.raise()
 		}
 	}
@@ -363,7 +390,7 @@ func (s *session) reopenTails(now time.Time) {
 type tailReader struct {
 	session *session
 	wake    signal
-	logs    map[partitionID]*partitionLog // where each partition is read; listed again after an error
+	source  sourceReader
 }
 
 // run reads one page for each partition in turn, as long as any tail needs records.
@@ -406,9 +433,8 @@ func (r *tailReader) readPage(p *partition) (hasRead bool, err error) {
 	if at < 0 {
 		return false, nil
 	}
-	page, err := r.fetch(p.partitionID, at)
+	page, err := r.source.fetch(p.partitionID, at, scanFetchBytes)
 	if err != nil {
-		delete(r.logs, p.partitionID)
 		return false, err
 	}
 	if at < page.start {
@@ -422,7 +448,18 @@ func (r *tailReader) readPage(p *partition) (hasRead bool, err error) {
 	return true, nil
 }
 
-func (r *tailReader) fetch(id partitionID, at int64) (fetchedPage, error) {
+// sourceReader reads records again that a session's main reader has passed. It is for one goroutine.
+type sourceReader struct {
+	session *session
+	logs    map[partitionID]*partitionLog // where each partition is read; listed again after an error
+}
+
+func newSourceReader(s *session) sourceReader {
+	return sourceReader{s, map[partitionID]*partitionLog{}}
+}
+
+// fetch reads about that many bytes from an offset on.
+func (r sourceReader) fetch(id partitionID, at int64, bytes int32) (fetchedPage, error) {
 	s := r.session
 	if r.logs[id] == nil {
 		logs, err := s.broker.logs.list(s.ctx, id.topic)
@@ -431,9 +468,13 @@ func (r *tailReader) fetch(id partitionID, at int64) (fetchedPage, error) {
 		}
 		r.logs[id] = logs[id.index]
 	}
+	r.logs[id].fetchBytes = bytes
 	page, err := s.broker.logs.fetchPage(s.ctx, r.logs[id], at)
 	if page.next = max(page.next, page.start); err == nil && page.next <= at {
 		err = errLogEndsEarly // the main reader will notice that too, and rewind the partition
+	}
+	if err != nil {
+		delete(r.logs, id)
 	}
 	return page, err
 }

@@ -24,6 +24,7 @@ type sourceInfo struct {
 	source
 	topics  []topicInfo          // one, unless the queue has several
 	commits kadm.OffsetResponses // of the group, on all its topics
+	paged   pagedLedgers         // only in a backlog
 
 	// subscriber is the group with its members. It is nil unless describeQueue has found a share group (Kafka 4's kind
 	// of group, whose start offsets are then in commits), or a group that subscribes but has no offsets yet.
@@ -35,6 +36,9 @@ func (s sourceInfo) isShareGroup() bool { return s.subscriber != nil && s.subscr
 // ledger returns which records of a partition the group has settled. Holdfast's consumers settle out of order, and list
 // the unsettled records in the commit's metadata.
 func (s sourceInfo) ledger(topic string, partition int32) ledger {
+	if l, isPaged := s.paged.whole[partitionID{topic, partition}]; isPaged {
+		return l
+	}
 	commit, _ := s.commits.Lookup(topic, partition)
 	return decodeLedger(commit.At, commit.Metadata)
 }
@@ -133,6 +137,14 @@ func (c *cluster) groupOffsets(ctx context.Context, group string) (kadm.OffsetRe
 		return nil, classify(fmt.Sprintf("read the offsets of group %q", group), err)
 	}
 	return commits, nil
+}
+
+// groupLedgers returns the group's commits together with their pages.
+func (c *cluster) groupLedgers(ctx context.Context, group string) (s sourceInfo, err error) {
+	if s.commits, err = c.groupOffsets(ctx, group); err == nil {
+		s.paged, err = logReader{c}.pagedLedgersOf(ctx, s.commits)
+	}
+	return s, err
 }
 
 // A consumer may read a list of topics, as in orders,payments/billing, or a pattern, as in ^orders\..*/billing. All lists

@@ -97,7 +97,7 @@ func (c *cluster) watchGroups(ctx context.Context, limit time.Duration, watches 
 func (w *groupWatch) isOver() bool { return w.err != nil || len(w.standing) == 0 }
 
 func (w *groupWatch) poll(ctx context.Context, c *cluster) error {
-	commits, offsetsErr := c.groupOffsets(ctx, w.group)
+	group, offsetsErr := c.groupLedgers(ctx, w.group)
 	members, membersErr := c.describeMembers(ctx, w.group)
 	if err := cmp.Or(offsetsErr, membersErr); err != nil {
 		return err
@@ -107,8 +107,7 @@ func (w *groupWatch) poll(ctx context.Context, c *cluster) error {
 	w.sawMembers = w.sawMembers || len(members) > 0
 	w.members = members
 	w.standing = slices.DeleteFunc(w.standing, func(head partitionHead) bool {
-		commit, _ := commits.Lookup(head.topic, head.index)
-		return decodeLedger(commit.At, commit.Metadata).isPast(head)
+		return group.ledger(head.topic, head.index).isPast(head)
 	})
 	return nil
 }

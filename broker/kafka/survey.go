@@ -126,6 +126,8 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	failed, behind, unsettled := s.backlog.totals()
 	s.Copies, s.BehindKey, s.Unsettled = int(failed), int(behind), int(unsettled)
 	s.known("which records wait behind a blocked key", s.backlog.denied)
+	missingPages, deniedPages := s.group.paged.describeUnreadable(s.group.topicNames())
+	s.problems, s.Unknown = append(s.problems, missingPages...), append(s.Unknown, deniedPages...)
 	s.Detour = q.hasRetryTopic // retries and replays wait in a topic that only Holdfast's consumers read
 	s.Unread = q.unread        // why the present members would not get them, or ""
 	// Holdfast's consumers have a retry topic, and read it. Otherwise the group is taken to use another client.

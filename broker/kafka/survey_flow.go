@@ -28,6 +28,7 @@ func (b *Broker) ReadFlow(ctx context.Context, queue string) (r flow.Reading, er
 	if q.consumers > 0 || q.consumers == 0 && (q.hasRetryTopic || !b.cluster.onlyCommits(ctx, q.group.group)) {
 		r.Consumers = optional.Counted(int64(q.consumers))
 	}
+	r.Warnings = slices.Concat(q.group.paged.describeUnreadable(q.group.topicNames()))
 	logs := q.logs
 	if q.consumers > 0 && !q.group.isShareGroup() {
 		logs = q.withoutUncommitted(&r)

@@ -32,7 +32,7 @@ type blockedKeys struct {
 
 	behind int64 // the records that wait for a failed one
 	end    int64 // the offsets from the ledger's end up to this one have only such records
-	isFull bool  // the ledger has no room for the next record
+	isFull bool  // the commit has no room for the next record
 }
 
 // keyBacklog is a group's backlog without the records that wait behind a blocked key.
@@ -144,9 +144,9 @@ func (keys *blockedKeys) isBehind(o openRecord) bool {
 }
 
 // passLedger counts the records that the ledger has behind a blocked key, and takes their tails out of p. It returns
-// how many bytes of the ledger the blocked keys take.
+// how many bytes of the commit the blocked keys take.
 func (keys *blockedKeys) passLedger(p *partitionLog) (used int) {
-	taken := ledger{next: p.ledger.next}
+	taken := ledger{next: p.ledger.next, uncounted: p.ledger.uncounted}
 	for _, o := range p.ledger.open {
 		if keys.isBehind(o) {
 			keys.behind++
@@ -165,9 +165,12 @@ func (keys *blockedKeys) passLedger(p *partitionLog) (used int) {
 		}
 	}
 	keys.behind += taken.countInTails()
-	p.ledger.tails = others
-	used, _ = newPartition(partitionID{}, p.kind, taken).ledgerSize()
-	return used
+	p.ledger.tails, p.ledger.uncounted = others, 0
+	if in := p.ledger.inCommit; in != nil {
+		taken.open = slices.DeleteFunc(taken.open, func(o openRecord) bool { return in.settled(o.offset) })
+		taken.tails = slices.DeleteFunc(slices.Clone(in.tails), func(t keyTail) bool { return !keys.hashes[t.hash] })
+	}
+	return taken.maxSize()
 }
 
 // passLogEnd counts the records of blocked keys that follow the ledger's end. An owner lists them only when it goes on
@@ -180,6 +183,9 @@ func (keys *blockedKeys) passLogEnd(ctx context.Context, logs logReader, p *part
 	rest := *p
 	rest.gone, rest.ledger = offsetSet{{0, keys.end}}, ledger{}
 	room := ledgerRoom(maxMetadata)
+	if p.ledger.inCommit != nil {
+		room = pagedClaimRoom(maxMetadata)
+	}
 	full := room - room/8 // an owner keeps some room for its tails, and for the records that run
 	read := 0
 	for r, err := range logs.waitingIn(ctx, &rest) {

@@ -25,6 +25,9 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	if q.denied != nil {
 		totals.Warning = "records behind a blocked key may count as waiting: " + q.denied.Error()
 	}
+	if unreadable := slices.Concat(q.group.paged.describeUnreadable(q.group.topicNames())); len(unreadable) > 0 {
+		totals.Warning = unreadable[0]
+	}
 	own := []string{b.names.topic(q.group.source, retryTopic), b.names.topic(q.group.source, holdTopic)}
 	var finished int64
 	for _, topic := range slices.Concat(q.group.topicNames(), own) {

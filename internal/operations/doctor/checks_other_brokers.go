@@ -198,10 +198,14 @@ func backlogText(s *broker.SourceSurvey) string {
 }
 
 // brokerProblemRemedy returns the remedy for a problem that a driver has reported. The JetStream driver ends its report
-// of a full disk with ": restart " and the server, which becomes the remedy.
+// of a full disk with ": restart " and the server, which becomes the remedy. Kafka's driver also reports a missing page
+// of a ledger.
 func brokerProblemRemedy(summary string) string {
 	if _, server, found := strings.Cut(summary, ": restart "); found {
 		return "Check that its disk has room, and restart " + server + "."
+	}
+	if strings.Contains(summary, "a page of its ledger is missing") {
+		return "Keep a consumer running while keys are blocked, or raise delete.retention.ms of the hold topic. Until the repeats are over, the service must cope with old records."
 	}
 	return "Tell whoever runs the broker."
 }

@@ -18,14 +18,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// fillLedger lets more keys fail than a ledger can list. A healthy record follows them.
+// fillLedger lets so many keys fail, with no success between them, that the partition does not reach the healthy record
+// after them for minutes. It returns when the ledger has grown once, so that the next growth is some time away.
 func (s *site) fillLedger() *holdfast.Consumer {
 	var keys []string
-	for i := range 400 {
-		keys = append(keys, fmt.Sprint("fail-", i), fmt.Sprint("good-", i%7))
+	for i := range 8000 {
+		keys = append(keys, fmt.Sprint("fail-", i))
 	}
-	s.produceKeys(7, keys...)
+	s.produceKeys(1, append(keys, "good")...)
 	c, _ := s.consumeKeys(time.Hour)
+	s.eventually("the ledger has grown", func() bool { return c.Health().Books.Delayed > 2000 })
 	return c
 }
 
@@ -74,7 +76,7 @@ func TestFullLedger_shows_in_health_and_queue(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		c := s.fillLedger()
 		s.eventually("health says so", func() bool { return c.Check().Reason == health.BlockedByKeys })
-		s.run(testenv.ExitOK, "queue $Q", "error HF135: blocked keys have filled the ledger", "partition 0 has 400 blocked keys",
+		s.run(testenv.ExitOK, "queue $Q", "error HF135: blocked keys have filled the ledger", "blocked keys, with 0 records behind",
 			"holdfast resume $Q", "holdfast park $Q", "!fail-1")
 	})
 }

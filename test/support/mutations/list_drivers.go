@@ -85,6 +85,22 @@ var kafkaMutations = []mutation{
 		pkg:  "broker/kafka", test: "TestPartition_commits_exactly_what_happened",
 	},
 	{
+		name: "kafka-page-is-overtaken",
+		harm: "A record runs although an earlier one of its key waits in a page.",
+		in:   "broker/kafka",
+		from: "return k != nil && k.first() < e.offset",
+		to:   "return k != nil && false",
+		pkg:  "broker/kafka", test: "TestPages_lose_repeat_and_reorder_nothing_and_stop_no_healthy_key",
+	},
+	{
+		name: "kafka-commit-passes-pages",
+		harm: "The committed offset passes the records in pages, so they are lost with a page.",
+		in:   "broker/kafka",
+		from: "offset = min(lowest, restOffset)",
+		to:   "offset = restOffset",
+		pkg:  "broker/kafka", test: "TestPages_lose_repeat_and_reorder_nothing_and_stop_no_healthy_key",
+	},
+	{
 		name: "kafka-truncation-skips",
 		harm: "After a truncated log it skips the new records at the old offsets.",
 		in:   "broker/kafka",

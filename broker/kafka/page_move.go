@@ -49,6 +49,8 @@ type pageMove struct {
 	leaving map[uint64][]*entry // by hash and then by offset; they are not claimed meanwhile
 	end     int64               // the ledger's end must then be here at least
 
+	bodyRoom int // the bytes of bodies that the partition may keep for its pages
+
 	changes map[uint64]*pagedKey // what the pages then have of each key; a tail has its count of this moment
 }
 
@@ -302,7 +304,7 @@ func (p *partition) finishMove(m *pageMove, chain pageChain, orderKey func(*kgo.
 		p.takeBack(old, r.open, m.bodies, orderKey)
 	}
 	for hash, entries := range m.leaving {
-		p.leave(m.changes[hash], entries)
+		p.leave(m.changes[hash], entries, m.bodyRoom)
 		ks.lowest = min(ks.lowest, m.changes[hash].first())
 	}
 	p.joinTails() // the records that have entered the ledger since the draft
@@ -314,7 +316,7 @@ func (p *partition) finishMove(m *pageMove, chain pageChain, orderKey func(*kgo.
 }
 
 // leave takes entries and their key's tail out of the commit. k is what the page has of that key.
-func (p *partition) leave(k *pagedKey, entries []*entry) {
+func (p *partition) leave(k *pagedKey, entries []*entry, bodyRoom int) {
 	if t := p.anyTail(k.hash); t != nil { // records may have joined it since the draft
 		listed := len(entries)
 		if old := p.paged.byHash[k.hash]; old != nil {
@@ -330,18 +332,11 @@ func (p *partition) leave(k *pagedKey, entries []*entry) {
 	p.paged.set(k)
 	for _, e := range entries {
 		if e.failure != nil && e.offset == k.first() {
-			p.paged.failed[e.offset] = e.withoutBody()
+			p.paged.addFailed(e, bodyRoom)
 		}
 		p.bytes -= e.size()
 		p.settle(e)
 	}
-}
-
-// withoutBody returns what the pages' owner keeps of a record that has failed.
-func (e *entry) withoutBody() *entry {
-	kept := *e
-	kept.raw, kept.pagedAt = nil, e.position()
-	return &kept
 }
 
 // takeBack gives the first records of k back to the commit and the buffer, or its tail if open is empty.
@@ -351,8 +346,7 @@ func (p *partition) takeBack(k *pagedKey, open []openRecord, bodies map[int64]*k
 		p.tails[k.hash] = k.tail
 	}
 	for _, o := range open {
-		e, raw := p.paged.failed[o.offset], bodies[o.offset]
-		delete(p.paged.failed, o.offset)
+		e, raw := p.paged.takeFailed(o.offset), bodies[o.offset]
 		if e != nil && e.raw != nil {
 			raw = e.raw
 		}

@@ -2,7 +2,7 @@ package kafka
 
 // This file keeps the keys that a partition has in pages (page.go). Their records are neither in its buffer nor among its
 // open ones, so claims and commits cost the same however many keys are blocked. Of a record that waits, the owner keeps
-// only the line of the ledger, and the failure if it has one.
+// only the line of the ledger, and the failure if it has one. On a compacted topic it also keeps a failed one's body.
 //
 // Keys come and go by a [pageMove], which takes effect only once its page is stored. So pagedKeys always says what the
 // pages say, and no commit ever waits for a page.
@@ -32,7 +32,8 @@ type pagedKeys struct {
 	chain  pageChain
 
 	// failed has the first record of each key, by its offset, if that has failed or an earlier owner's notes may say so.
-	failed map[int64]*entry
+	failed    map[int64]*entry
+	bodyBytes int // of those that have kept their bodies, which compaction may delete
 
 	lowest  int64 // of all offsets in byHash
 	records int64 // in byHash
@@ -125,6 +126,28 @@ func (ks *pagedKeys) set(k *pagedKey) {
 	}
 }
 
+// addFailed keeps a failed record that goes into the pages. It drops the body unless that takes at most bodyRoom bytes
+// together with the others.
+func (ks *pagedKeys) addFailed(e *entry, bodyRoom int) {
+	kept := *e
+	kept.raw, kept.pagedAt = nil, e.position()
+	if ks.bodyBytes+e.size() <= bodyRoom {
+		kept.raw = cloneRecord(e.raw)
+		ks.bodyBytes += e.size()
+	}
+	ks.failed[e.offset] = &kept
+}
+
+// takeFailed removes the failed record at an offset, and returns it, or nil.
+func (ks *pagedKeys) takeFailed(offset int64) *entry {
+	e := ks.failed[offset]
+	if e != nil && e.raw != nil {
+		ks.bodyBytes -= e.size()
+	}
+	delete(ks.failed, offset)
+	return e
+}
+
 func (k *pagedKey) minSize() int {
 	if k.tail != nil {
 		return 2*len(k.open) + tailSize
@@ -144,7 +167,7 @@ func (ks *pagedKeys) truncate(offset int64) {
 	for _, k := range ks.byHash {
 		rest, isCut := k.below(offset)
 		for _, o := range k.open[len(rest.open):] {
-			delete(ks.failed, o.offset)
+			ks.takeFailed(o.offset)
 		}
 		if rest.tail != nil && rest.tail.end > offset {
 			rest.tail, isCut = rest.tail.below(offset), true

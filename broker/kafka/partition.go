@@ -107,6 +107,7 @@ type partition struct {
 	expiringAt   time.Time
 	needsCheck   bool
 	parkBelow    map[uint64]int64 // by keyHash: the key's records below this offset are parked
+	compaction   compaction
 
 	paged    pagedKeys // the blocked keys for which the commit has no room
 	vanished int       // the unsettled records that the log no longer has, until they are reported
@@ -402,6 +403,7 @@ func (p *partition) rewind(offset int64) {
 	p.rewindTails(offset)
 	p.paged.truncate(offset)
 	clear(p.parkBelow)
+	p.compaction = compaction{isOn: p.compaction.isOn}
 	p.expiring = min(p.expiring, offset)
 	p.next = min(p.next, offset)
 	p.read = offset

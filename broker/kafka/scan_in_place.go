@@ -12,6 +12,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -150,35 +152,68 @@ func (b *Broker) excludeInPlace(ctx context.Context, q *backlog) (err error) {
 	return err
 }
 
-// readInPlace yields q.inPlace as copies in the first of q.logs. It leaves out a record that the source no longer has.
+// readInPlace yields q.inPlace as copies in the first of q.logs. It leaves out the records of a topic that was deleted.
 func (b *Broker) readInPlace(ctx context.Context, q *backlog) iter.Seq2[waitingRecord, error] {
 	return func(yield func(waitingRecord, error) bool) {
-		var logs []*partitionLog
-		var page []*kgo.Record // the rest of the last one, which often has the next record too
+		source := inPlaceReader{reader: b.logs}
 		for i := range q.inPlace {
 			w := &q.inPlace[i]
-			isWanted := func(r *kgo.Record) bool { return r.Offset == w.offset && positionOf(r) == w.position }
-			var err error
-			if len(logs) == 0 || logs[0].topic != w.topic {
-				logs, err = b.logs.list(ctx, w.topic)
-			}
-			if err == nil && int(w.index) < len(logs) && !slices.ContainsFunc(page, isWanted) {
-				var fetched fetchedPage
-				fetched, err = b.logs.fetchPage(ctx, logs[w.index], w.offset)
-				page = fetched.records
-			}
+			r, err := source.read(ctx, w)
 			if err = ignoreMissing(err); err != nil {
 				yield(waitingRecord{}, fmt.Errorf("kafka: failed records wait in topic %s: %w", w.topic, err))
 				return
 			}
-			if at := slices.IndexFunc(page, isWanted); at >= 0 {
-				page = page[at:]
-				if !yield(w.asCopy(page[0], q.logs[0]), nil) {
-					return
-				}
+			if r != nil && !yield(w.asCopy(r, q.logs[0]), nil) {
+				return
 			}
 		}
 	}
+}
+
+// inPlaceReader reads the records of notes, which it gets in the order of their source.
+type inPlaceReader struct {
+	reader logReader
+	logs   []*partitionLog
+	last   fetchedPage // it often has the next record too
+	lastOf partitionID
+}
+
+// read returns the record of w, or nil if its topic was deleted. If only the record was, its owner may still have it, and
+// an operator must be able to reach it. So read then makes it up from the note, with an empty body.
+func (r *inPlaceReader) read(ctx context.Context, w *waitingInPlace) (_ *kgo.Record, err error) {
+	if len(r.logs) == 0 || r.logs[0].topic != w.topic {
+		r.logs, err = r.reader.list(ctx, w.topic)
+	}
+	if err != nil || int(w.index) >= len(r.logs) || w.offset >= r.logs[w.index].to {
+		return nil, err
+	}
+	if r.lastOf != w.partitionID || w.offset >= r.last.next {
+		if r.last, err = r.reader.fetchPage(ctx, r.logs[w.index], w.offset); err != nil {
+			r.last = fetchedPage{}
+			return nil, err
+		}
+		r.lastOf = w.partitionID
+	}
+	at, isThere := slices.BinarySearchFunc(r.last.records, w.offset, func(r *kgo.Record, offset int64) int { return cmp.Compare(r.Offset, offset) })
+	if !isThere {
+		w.refusal = "compaction or retention has deleted it, so its body and headers are not shown. If its consumer still has it, " + w.refusal
+		return w.withoutBody(), nil
+	}
+	if positionOf(r.last.records[at]) == w.position {
+		return r.last.records[at], nil
+	}
+	return nil, nil //nolint:nilnil // the topic was made again
+}
+
+// withoutBody returns what the note says about its record. Its value is empty and not null, since it is no tombstone.
+func (w *waitingInPlace) withoutBody() *kgo.Record {
+	_, written, _ := strings.Cut(w.position, "@")
+	ms, _ := strconv.ParseInt(written, 10, 64)
+	r := &kgo.Record{Topic: w.topic, Partition: w.index, Offset: w.offset, Timestamp: time.UnixMilli(ms), Key: keyBytes(w.capture.Origin.Key), Value: []byte{}}
+	if id := w.capture.Token; id != "" && id != w.position {
+		r.Headers = appendHeader(nil, headerID, id)
+	}
+	return r
 }
 
 func (w *waitingInPlace) asCopy(source *kgo.Record, log *partitionLog) waitingRecord {

@@ -133,7 +133,7 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	s.tails = &tailReader{s, make(signal, 1), newSourceReader(s)}
 	s.pager = newPager(s)
 	s.notes = &noteReader{session: s, wake: make(signal, 1), outcomes: map[string]*heldOutcome{}}
-	s.retention = &retentionGuard{s, make(signal, 1)}
+	s.retention = &retentionGuard{session: s, checkNow: make(signal, 1), source: newSourceReader(s)}
 	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
 	s.selects = b.names.selector(topology.source)
 	s.sub.Queue = topology.canonical().String() // TOPIC/GROUP, or */GROUP for a list or pattern of topics

@@ -46,6 +46,7 @@ func (s *session) claim(now time.Time) {
 	s.claimInTurn(choose) // any slots that are left go to records of any key
 	s.starved = s.freeSlots() > 0
 	s.foldStopped(now)
+	s.watchCompaction(now)
 	wasBacklogged := s.backlogged
 	paused := s.prefetch == 0
 	s.backlogged = !paused && !s.starved && s.hasReadAhead() // the buffers hold many times the prefetch

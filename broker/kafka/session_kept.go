@@ -62,7 +62,7 @@ func (d *delivery) NotedWait() (w optional.NotedWait, ok bool) {
 	}
 	return optional.NotedWait{
 		Due: e.due, IsHeld: e.failure.isHeld, MayRunEarly: e.failure.mayRunEarly,
-		IsExpiring: d.partition.expiresWhileWaiting(e, time.Now()),
+		IsExpiring: d.partition.expiringBelow(e, time.Now()) > 0,
 	}, true
 }
 

@@ -105,9 +105,12 @@ func (g *pager) draft(p *partition, m *pageMove) (d pageDraft, isNeeded bool) {
 	s, now := g.session, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	keys := 0
+	keys, bodyBytes := 0, 0
 	for _, other := range s.assigned.partitions {
-		keys += len(other.paged.byHash)
+		keys, bodyBytes = keys+len(other.paged.byHash), bodyBytes+other.paged.bodyBytes
+	}
+	if p.compaction.isOn {
+		m.bodyRoom = maxKeptBodies - bodyBytes + p.paged.bodyBytes
 	}
 	if keys < maxPagedKeys {
 		p.paged.growth.advance(p.paged.isStopped, p.next, now)

@@ -17,6 +17,9 @@ import (
 const (
 	retentionCheckInterval = topicCheckInterval
 
+	// minCheckInterval is for a topic that removes its tombstones within seconds.
+	minCheckInterval = 250 * time.Millisecond
+
 	// defaultRetention is Kafka's, and is assumed for a topic whose settings this user may not read.
 	defaultRetention = 7 * 24 * time.Hour
 
@@ -33,10 +36,14 @@ const (
 
 var errLogEndsEarly = errors.New("kafka: the partition ends before the group's offset")
 
-// retentionGuard keeps partition.expiring up to date while records wait.
+// retentionGuard keeps partition.expiring and partition.compaction up to date while records wait.
 type retentionGuard struct {
 	session  *session
 	checkNow signal
+
+	// Only its goroutine uses these.
+	source   sourceReader
+	interval time.Duration // until the next check
 }
 
 // awaitsCheck reports whether p.expiring is out of date, and then asks for a check, which ends with a commit. The session's
@@ -52,13 +59,15 @@ func (g *retentionGuard) awaitsCheck(p *partition, now time.Time) bool {
 
 func (g *retentionGuard) run() {
 	s := g.session
+	g.interval = retentionCheckInterval
 	for {
 		select {
 		case <-g.checkNow:
-		case <-time.After(retentionCheckInterval):
+		case <-time.After(g.interval):
 		case <-s.Done():
 			return
 		}
+		g.interval = retentionCheckInterval
 		byTopic := map[string][]*partition{}
 		s.mu.Lock()
 		for _, p := range s.assigned.partitions {
@@ -77,9 +86,10 @@ func (g *retentionGuard) check(topic string, partitions []*partition) {
 	s := g.session
 	var logs []*partitionLog
 	var expiring []int64
-	keeps, err := g.findRetention(topic)
+	keeps, tombstoneAge, err := g.findRetention(topic)
 	if err == nil {
 		logs, expiring, err = g.findExpiring(topic, keeps)
+		err = errors.Join(err, g.checkTombstones(topic, partitions, tombstoneAge))
 	}
 	if err != nil && s.ctx.Err() == nil {
 		s.notices.warn("retention may delete records that wait for their key, because topic %s cannot be checked: %v", topic, err)
@@ -100,15 +110,16 @@ func (g *retentionGuard) check(topic string, partitions []*partition) {
 	}
 }
 
-func (g *retentionGuard) findRetention(topic string) (retention, error) {
+// findRetention also returns the result of tombstoneRetentionOf.
+func (g *retentionGuard) findRetention(topic string) (retention, time.Duration, error) {
 	cluster := g.session.broker.cluster
 	ctx, cancel := cluster.callContext(g.session.ctx)
 	defer cancel()
 	settings, err := cluster.topicSettings(ctx, topic)
 	if isDenied(err) {
-		return retention{age: defaultRetention}, nil
+		return retention{age: defaultRetention}, defaultTombstoneRetention, nil
 	}
-	return retentionOf(settings), err
+	return retentionOf(settings), tombstoneRetentionOf(settings), err
 }
 
 // margin is how long before its deletion a record counts as expiring.
@@ -173,31 +184,49 @@ func (p *partition) hasBlockedKeys() bool { return p.mayHaveTails() || len(p.blo
 func (p *partition) releaseExpiring(now time.Time) {
 	for hash, t := range p.tails {
 		if t.from() < p.expiring {
-			p.parkBelow[hash] = p.expiring
+			p.parkBelow[hash] = max(p.parkBelow[hash], p.expiring)
 		}
 	}
 	for e := range p.failedRecords() {
-		if p.expiresWhileWaiting(e, now) && !e.waitsInConsumer() { // the consumer replaces that one by a copy
-			p.parkBelow[e.tailHash()] = p.expiring
+		if below := p.expiringBelow(e, now); below > 0 && !e.waitsInConsumer() { // the consumer replaces that one by a copy
+			p.parkBelow[e.tailHash()] = max(p.parkBelow[e.tailHash()], below)
 		}
 		if p.parkReason(e) != nil {
 			e.due = now
 		}
 	}
 	firstOpen := p.firstOpenByKey()
-	maps.DeleteFunc(p.parkBelow, func(hash uint64, below int64) bool {
-		first, isOpen := firstOpen[hash]
-		t, k := p.tails[hash], p.paged.byHash[hash]
-		waitsBelow := isOpen && first < below || t != nil && t.from() < below || k != nil && k.first() < below
-		return !waitsBelow
-	})
+	maps.DeleteFunc(p.parkBelow, func(hash uint64, below int64) bool { return !p.waitsBelow(hash, below, firstOpen) })
 }
 
-// expiresWhileWaiting reports whether retention may delete e, which has failed, before it succeeds. All its waits count
-// together, since a busy service can ask for short ones without end.
-func (p *partition) expiresWhileWaiting(e *entry, now time.Time) bool {
-	retriedUntil := e.failure.capture.FirstFailedAt.Add(p.retryTime)
-	return e.offset < p.expiring && (e.failure.isHeld || e.due.After(retriedUntil) || now.After(retriedUntil))
+// waitsBelow reports whether the ledger has a key as unsettled below an offset. firstOpen is from
+// [partition.firstOpenByKey].
+func (p *partition) waitsBelow(hash uint64, offset int64, firstOpen map[uint64]int64) bool {
+	if first, isOpen := firstOpen[hash]; isOpen && first < offset {
+		return true
+	}
+	if t := p.tails[hash]; t != nil {
+		return t.from() < offset
+	}
+	k := p.paged.byHash[hash]
+	return k != nil && k.first() < offset
+}
+
+// expiringBelow returns the offset below which the key of e, which has failed, must be parked, or 0. It must if retention
+// may delete e before it succeeds, or compaction a tombstone of its key. All its waits count together, since a busy
+// service can ask for short ones without end.
+func (p *partition) expiringBelow(e *entry, now time.Time) (below int64) {
+	outlasts := func(retryTime time.Duration) bool {
+		retriedUntil := e.failure.capture.FirstFailedAt.Add(retryTime)
+		return e.failure.isHeld || e.due.After(retriedUntil) || now.After(retriedUntil)
+	}
+	if e.offset < p.expiring && outlasts(p.retryTime) {
+		below = p.expiring
+	}
+	if end := p.compaction.tombstones[e.tailHash()]; e.offset < end && outlasts(p.compaction.retryTime) {
+		below = max(below, end)
+	}
+	return below
 }
 
 // parkReason returns why e must be parked without a call, or nil.
@@ -207,6 +236,9 @@ func (p *partition) parkReason(e *entry) error {
 	}
 	if len(p.parkBelow) == 0 || e.offset >= p.parkBelow[e.tailHash()] {
 		return nil
+	}
+	if p.compaction.isOn && e.offset >= p.expiring {
+		return fmt.Errorf("its key was blocked for so long that the compaction of topic %s would have removed the key's tombstone", p.topic)
 	}
 	return fmt.Errorf("its key was blocked for so long that the retention of topic %s would have deleted it", p.topic)
 }

@@ -59,7 +59,7 @@ func (e *entry) tailHash() uint64 {
 
 // tail is the unsettled records of one key that are below the ledger's end, and are not open.
 type tail struct {
-	count   int           // informs people, and decides nothing: compaction makes it too high
+	count   int           // only informs people; what is left of it at the end has been deleted
 	fetched []*kgo.Record // the first of them, in memory again
 	bytes   int           // of fetched
 	scanned int64         // fetched has all of them below this offset
@@ -259,6 +259,7 @@ func (p *partition) reopen(room int, isBlocked func(*entry) bool) (needsReader b
 		}
 		if t.window > 0 && len(t.fetched) == 0 && t.scanned >= t.end && !p.paged.isEntering(p.next) {
 			delete(p.tails, hash)
+			p.vanished += t.count
 			p.changed = true
 		} else {
 			needsReader = needsReader || p.needsRecords(t)

@@ -101,6 +101,14 @@ var kafkaMutations = []mutation{
 		pkg:  "broker/kafka", test: "TestPages_lose_repeat_and_reorder_nothing_and_stop_no_healthy_key",
 	},
 	{
+		name: "kafka-tombstone-expires",
+		harm: "A tombstone waits behind its key until compaction removes it.",
+		in:   "broker/kafka",
+		from: "below = max(below, end)",
+		to:   "",
+		pkg:  "test/brokers/kafka", test: "TestCompaction_a_waiting_tombstone_is_parked_with_what_precedes_it/alone",
+	},
+	{
 		name: "kafka-truncation-skips",
 		harm: "After a truncated log it skips the new records at the old offsets.",
 		in:   "broker/kafka",

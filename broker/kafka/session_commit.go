@@ -43,6 +43,9 @@ const (
 	// A ledger is stored as the metadata of a committed offset, whose size the broker limits. minMetadata is the lowest
 	// such limit that the session adapts to, in bytes. It holds a few records.
 	minMetadata = 64
+
+	// offsetRenewal is how often a partition is committed although it has not changed.
+	offsetRenewal = 3 * time.Hour
 )
 
 // committer makes a session's commits, one at a time, and decides when the next is due.
@@ -62,6 +65,7 @@ type committer struct {
 
 	begun, confirmed int           // commits are numbered: the last that has begun, and the last that was confirmed
 	beganAt          time.Time     // of the last that has begun
+	renewedAt        time.Time     // see renewOffsets
 	over             chan struct{} // closed when no more will be made
 
 	wake   signal        // each time it is raised, the loop claims records and commits what has changed
@@ -326,6 +330,7 @@ func (c *committer) begin() (commitRound, error) {
 		p.advance() // past offsets that have no record to deliver
 	}
 	s.reserve(now)
+	c.renewOffsets(now)
 	s.throttle() // the claims have made room in the buffers, so paused partitions may be fetched again
 	round := commitRound{began: now, request: req, offsets: map[*partition]int64{}, claimed: slices.Clone(s.claimed), waiters: c.waiters}
 	c.waiters = make([]commitWaiter, 0, len(round.claimed)) // each claimed record will bring one
@@ -347,6 +352,19 @@ func (c *committer) begin() (commitRound, error) {
 	}
 	c.addStarts(req) // see pendingStarts
 	return round, nil
+}
+
+// renewOffsets has all partitions committed now and then, and at a stop. Under Kafka 4's protocol, an offset's retention
+// counts from its last commit, and not from when its group became empty. So a short stop would lose that of an idle
+// partition. The lock is held.
+func (c *committer) renewOffsets(now time.Time) {
+	if isStopping := errors.Is(c.session.err, errClosed); !isStopping && now.Sub(c.renewedAt) < offsetRenewal {
+		return
+	}
+	c.renewedAt = now
+	for _, p := range c.session.assigned.partitions {
+		p.changed = true
+	}
 }
 
 func (c *committer) addOffset(req *kmsg.OffsetCommitRequest, id partitionID, offset int64, metadata string) {

@@ -227,6 +227,8 @@ func (p parameter) itemType() string { return strings.TrimSuffix(p.jsonType, "s"
 // parameterSpecs describes each name that a route of the API takes.
 var parameterSpecs = map[string]parameter{
 	"value":           {"string", "The address or id to erase; never in the URL"},
+	"also":            {"strings", "The name of an uncertain match that is this customer's, and so is erased too"},
+	"keep":            {"strings", "The name of an uncertain match that you confirm to be somebody else's"},
 	"confirm":         {"boolean", "Erase for good, instead of a preview"},
 	"q":               {"string", "A filter, as on the command line: queue:orders.* since:2h bank"},
 	"whole":           {"boolean", "Search until the page is full, instead of for three seconds"},
@@ -302,6 +304,8 @@ var parameterSpecs = map[string]parameter{
 	"actor":           {"string", "Only what this person did"},
 	"since":           {"string", "An age such as 90m or 3d, a date, or an RFC 3339 time"},
 	"session":         {"string", "The id of a session"},
+
+	"accept_missing_field": {"boolean", "Count the erasure as complete although no message has the field"},
 }
 
 // parameterConstraints narrow the schemas of some parameters.

@@ -120,7 +120,8 @@ func messageRoutes() []route {
 		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").requireAllQueues(),
 		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").requireAllQueues(),
 		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").requireAllQueues().onlyHTML(),
-		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").requireAllQueues().onlyReadsWithout("confirm"),
+		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer",
+			"value", "field", "accept_missing_field", "also", "keep", "confirm", "hash", "why").withPage("erase").requireAllQueues().onlyReadsWithout("confirm"),
 
 		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from", "size").withPage("plans"),
 		newRoute("GET /plans.csv", Reader, plansCSV, "All plans as CSV"),

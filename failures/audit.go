@@ -25,7 +25,7 @@ type Act struct {
 var systemAct = Act{By: "holdfast"}
 
 // Event is a line of the audit log. It is written in the same transaction as its action, and
-// the database refuses to change or remove it. Only [Store.EraseByField] can take a value out of its texts.
+// the database refuses to change or remove it. Only [Store.Erase] can take a value out of its texts.
 type Event struct {
 	Number  int64     `json:"number"`
 	At      time.Time `json:"at"`

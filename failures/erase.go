@@ -8,65 +8,102 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
+	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/scrub"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/message/content"
-	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // An erasure removes one value, such as a customer's address, from the store, as for a GDPR request. It first has
-// the brokers checked (erase_broker.go), and reads all stored messages to find those with the value. In one
-// transaction, it deletes them, and scrubs the other tables, which means replacing the value by ***. Then it rewrites
-// the search index, and has the database purge the deleted rows. Start at [Store.EraseByField].
+// the brokers checked (erase_broker.go), and reads all stored messages to find those with the value (erase_match.go). A
+// person decides about those that may have it (erase_uncertain.go). In one transaction, it deletes the messages, and
+// scrubs the other tables, which means replacing the value by ***. Then it rewrites the search index, and has the
+// database purge the deleted rows. Start at [Store.Erase].
 
 // ErrIncomplete comes with an erasure that was carried out, but has left failed messages that have the value, or may
-// have it. [Erasure].Left says which, and what to do.
+// have it. [Erasure].Left says which, and what to do. It also comes with an [Erasure].MissingField.
 var ErrIncomplete = errors.New("the erasure is incomplete")
 
-// Erasure says what [Store.EraseByField] has removed, or would remove. It does not contain the erased value, unless
-// that is the name of a queue or the id of a message in Left.
+// ErasureRequest says what to erase.
+type ErasureRequest struct {
+	// Value is an address or an id. Without a Field, it needs at least three bytes.
+	Value string
+
+	// Field, such as body.customer.id or header.tenant, limits the erasure to the messages in which that field has the
+	// value. The value is then replaced in the groups and plans of these messages, and elsewhere only after the field's
+	// name.
+	Field string
+
+	// AcceptMissingField lets the erasure be complete although no message has Field.
+	AcceptMissingField bool
+
+	// Also and Keep have names from [Erasure].Uncertain. The messages in Also count as having the value. For those in
+	// Keep, the person confirms that they are somebody else's, and the audit log records that.
+	Also, Keep []string
+}
+
+// Erasure says what [Store.Erase] has removed, or would remove. It does not contain the erased value, unless
+// that is in the name of a queue, or in the id of a message that is still on a broker.
 type Erasure struct {
 	Erased     bool     `json:"erased"`     // false in a preview
 	Messages   []int64  `json:"messages"`   // their numbers
 	Texts      int64    `json:"texts"`      // how many texts had the value, as in groups, plans and the audit log
 	Cancelled  []int64  `json:"cancelled"`  // open plans that have the value, or one of the messages
-	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
+	Unreadable int64    `json:"unreadable"` // stored messages that are uncertain, and in neither Also nor Keep
 	Remains    []string `json:"remains"`    // where the value may still be
-	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.EraseByField]
+	Hash       string   `json:"hash"`       // of the certain matches and their plans, for [Store.Erase]
 
-	// UnreadableCause says why the Unreadable bodies could not be checked.
+	// UnreadableCause says why the Unreadable messages are uncertain.
 	UnreadableCause string `json:"unreadable_cause,omitempty"`
 
-	// Complete is true if no failed message that has the value stays, and none was left unchecked. Otherwise Left has
-	// those, including the Unreadable ones.
+	// Uncertain lists the messages that may have the value: all that the request has decided, and the first 200 others.
+	Uncertain []UncertainMatch `json:"uncertain,omitempty"`
+
+	// MissingField is the request's Field if no message that could be read has such a field, as after a typing mistake.
+	MissingField string `json:"missing_field,omitempty"`
+
+	// Complete is true if no failed message that has the value stays, and none was left unchecked or undecided.
+	// Otherwise Left has those, including the Unreadable ones. It is also false with a MissingField that the request
+	// has not accepted.
 	Complete bool       `json:"complete"`
 	Left     []Leftover `json:"left,omitempty"`
 }
 
-// describeLeft returns one line for the audit log or an error.
-func (e *Erasure) describeLeft() string {
+// describeGaps returns one line for the audit log or an error. It is empty if nothing is left, and no field is missing.
+func (e *Erasure) describeGaps() string {
 	var texts []string
+	if e.MissingField != "" {
+		texts = append(texts, "no message has the field "+e.MissingField)
+	}
 	for _, l := range e.Left {
 		texts = append(texts, l.String())
 	}
 	return strings.Join(texts, "; ")
 }
 
+// auditDetail says what the erasure has left, and what the person has decided.
+func (e *Erasure) auditDetail() string {
+	gaps := e.describeGaps()
+	if !e.Complete {
+		gaps = "INCOMPLETE: " + gaps
+	} else if gaps != "" {
+		gaps = "accepted: " + gaps
+	}
+	return joinPresent("; ", gaps, describeDecisions(e.Uncertain))
+}
+
 // eraser carries out one erasure or preview, and fills in the result as it goes.
 type eraser struct {
 	Erasure
 
-	// inMessage reports whether a message has the value. unreadable says why a part of it could not be checked.
-	inMessage func(*broker.Stored) (found bool, unreadable error)
+	finder  *valueFinder
+	certain []int64 // the Messages that have the value, without those that the person has added
 
 	// These find the value in the texts of other tables. The related rows are the groups and plans of the erased
 	// messages. The matchers differ only in an erasure by field: inRelated then finds a bare 42, and inUnrelated only
@@ -74,39 +111,36 @@ type eraser struct {
 	inRelated, inUnrelated scrub.Matcher
 	related                relatedRows
 
-	firstUnreadable []int64 // the numbers of some Unreadable messages
+	undecided undecidedMatches // the Unreadable messages
 
 	db database
 }
 
-// PreviewEraseByField returns what [Store.EraseByField] would do now. It changes nothing.
-func (s *Store) PreviewEraseByField(ctx context.Context, field, value string) (Erasure, error) {
-	e, err := s.findErasable(ctx, field, value)
+// PreviewErase returns what [Store.Erase] would do now. It changes nothing.
+func (s *Store) PreviewErase(ctx context.Context, request ErasureRequest) (Erasure, error) {
+	e, err := s.findErasable(ctx, request)
 	if err != nil {
 		return Erasure{}, err
 	}
 	err = s.db.read(ctx, "previewing an erasure", func(t *tx) error {
 		e.findRelated(t)
-		e.setCancelledAndHash(e.affectedPlans(t))
+		e.findPlans(t)
 		return e.scrubTexts(t)
 	})
 	return e.Erasure, err
 }
 
-// EraseByField deletes each message that has a value, and replaces the value in groups, plans and the audit log.
+// Erase deletes each message that has a value, and replaces the value in groups, plans and the audit log.
 // It cannot be undone. If it is interrupted, call it again.
 //
 // It cannot delete the failed messages that are still on a broker, such as held ones, so it has a running [Server]
-// check those. If some have the value, or a message could not be checked, it returns its result with [ErrIncomplete].
+// check those. If some have the value, a message is uncertain or could not be checked, or no message has the field, it
+// returns its result with [ErrIncomplete].
 //
-// With a field, such as body.customer.id or header.tenant, it deletes only the messages in which that field has the
-// value. The value may then be as short as 42. It is replaced in the groups and plans of these messages, and elsewhere
-// only after the field's name.
-//
-// It returns [ErrConflict] if it would affect other messages or plans than the preview with this hash. An empty hash
-// accepts any.
-func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by Act) (Erasure, error) {
-	e, err := s.findErasable(ctx, field, value)
+// It returns [ErrConflict] if it would affect other messages or plans than the preview with this hash, apart from the
+// messages in Also and their plans. An empty hash accepts any.
+func (s *Store) Erase(ctx context.Context, request ErasureRequest, hash string, by Act) (Erasure, error) {
+	e, err := s.findErasable(ctx, request)
 	if err != nil {
 		return Erasure{}, err
 	}
@@ -127,52 +161,41 @@ func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by 
 		return e.Erasure, fmt.Errorf("the erasure is not complete, so run it again: %w", errors.Join(err, logErr))
 	}
 	if !e.Complete {
-		return e.Erasure, fmt.Errorf("%w: %s", ErrIncomplete, e.describeLeft())
+		return e.Erasure, fmt.Errorf("%w: %s", ErrIncomplete, e.describeGaps())
 	}
 	return e.Erasure, nil
 }
 
-func newEraser(db database, field, value string) (*eraser, error) {
-	const shortest = 3
-	isOneLine := utf8.ValidString(value) && !strings.ContainsAny(value, "\r\n")
-	if value == "" || len(value) > maxName || !isOneLine {
-		return nil, errorf(ErrInvalid, "the value to erase must be one line of 1 to %d bytes", maxName)
+func newEraser(db database, request ErasureRequest) (*eraser, error) {
+	finder, err := newValueFinder(request)
+	if err != nil {
+		return nil, err
 	}
-	anywhere := scrub.NewMatcher("", value)
-	e := &eraser{inMessage: valueMatcher{anywhere}.inMessage, inRelated: anywhere, inUnrelated: anywhere, db: db}
+	e := &eraser{finder: finder, inRelated: finder.whole, inUnrelated: finder.whole, db: db}
 	e.Remains = []string{
 		"backups, disk snapshots, exports, program logs and sent notifications",
 		"the broker's live messages, retries and logs, the outbox, and messages that fail from now on",
 	}
-	if field == "" {
-		if len(value) < shortest {
-			return nil, errorf(ErrInvalid, "a value of fewer than %d bytes would match other people's messages: name its field, such as body.customer.id", shortest)
-		}
-		return e, nil
+	if request.Field != "" {
+		e.inUnrelated = finder.afterFieldName()
+		e.Remains = append(e.Remains, "messages that have it outside this field, and texts about other messages")
 	}
-	byField := fieldMatcher{field, value, anywhere}
-	if err := byField.checkFieldName(); err != nil {
-		return nil, err
-	}
-	e.inMessage = byField.inMessage
-	e.inUnrelated = byField.afterName()
-	e.Remains = append(e.Remains, "messages that have it outside this field, and texts about other messages")
 	return e, nil
 }
 
 // findErasable reads all failed messages, and returns an eraser that lists those with the value.
-func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser, error) {
+func (s *Store) findErasable(ctx context.Context, request ErasureRequest) (*eraser, error) {
 	seesAllMessagesAndBodies := s.Whole() && s.db.bodies == nil
 	if !seesAllMessagesAndBodies {
 		return nil, errorf(ErrOutside, "erasing needs access to all queues")
 	}
-	field, value = strings.TrimSpace(field), strings.TrimSpace(value)
-	e, err := newEraser(s.db, field, value)
+	request.Field, request.Value = strings.TrimSpace(request.Field), strings.TrimSpace(request.Value)
+	e, err := newEraser(s.db, request)
 	if err != nil {
 		return nil, err
 	}
 	// The brokers come first, so that a message which is parked and stored meanwhile is found in one of the two.
-	if e.Left, err = checkBrokers(ctx, s.db.lasting(), field, value); err != nil {
+	if e.Left, err = checkBrokers(ctx, s.db.lasting(), e.finder); err != nil {
 		return nil, err
 	}
 	// The database adds the places where deleted data may survive its purge.
@@ -191,14 +214,23 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 			break
 		}
 	}
-	if e.Unreadable > 0 {
-		e.Left = append(e.Left, Leftover{
-			Kind: leftStored, Count: e.Unreadable, Unchecked: e.UnreadableCause, Command: fmt.Sprint("holdfast show ", e.firstUnreadable[0]),
-			Next: fmt.Sprintf("Read them, beginning with the numbers %v, and erase the id of each that is this customer's", e.firstUnreadable),
-		})
+	return e, e.conclude()
+}
+
+// conclude fills in whether the erasure is complete, once all messages are read.
+func (e *eraser) conclude() error {
+	for _, l := range e.undecided.leftovers(Leftover{Kind: leftStored}) {
+		e.Unreadable += l.Count
+		e.UnreadableCause = unchecked.JoinCauses(e.UnreadableCause, l.Unchecked)
+		e.Left = append(e.Left, l)
 	}
-	e.Complete = len(e.Left) == 0
-	return e, nil
+	e.Uncertain = e.finder.Uncertain
+	if !e.finder.HasField {
+		e.MissingField = e.finder.Field
+	}
+	lacksField := e.MissingField != "" && !e.finder.AcceptMissingField
+	e.Complete = len(e.Left) == 0 && !lacksField
+	return e.finder.mistake
 }
 
 // scanBatch checks the next batch of messages, and the edited versions that plans have of them. It returns the highest
@@ -213,57 +245,72 @@ func (e *eraser) scanBatch(t *tx, scannedTo int64) int64 {
 	})
 	batch, _ := loadBatch(t, seqs) // the next call gets those that do not fit
 	for _, m := range batch {
-		inEdit := func(edit *broker.Stored) bool {
-			edit.Message.Broker = m.Message.Broker // selects the schema registry that decodes the body
-			found, _ := e.inMessage(edit)
-			return found
-		}
-		if found, unreadable := e.inMessage(m.Stored); found || slices.ContainsFunc(edits[m.seq], inEdit) {
+		if e.isToBeErased(m, edits[m.seq]) {
 			e.Messages = append(e.Messages, m.seq)
 			// If a person has split the message's group, the message is now in another one. The first group still
 			// quotes the values of its error, so it is related too.
 			if id := triage.NewEntry(m.Stored, triage.Detail{}).Group; !oneOf(id, e.related.groups...) {
 				e.related.groups = append(e.related.groups, id)
 			}
-		} else if unreadable != nil {
-			const maxNamed = 20
-			if e.Unreadable++; e.Unreadable <= maxNamed {
-				e.firstUnreadable = append(e.firstUnreadable, m.seq)
-			}
-			e.UnreadableCause = unchecked.JoinCauses(e.UnreadableCause, unreadable.Error())
 		}
 		scannedTo = m.seq
 	}
 	return scannedTo
 }
 
-// affectedPlans returns the plans that the erasure must cancel: those that may still send something, and have the value
-// or one of the messages.
-func (e *eraser) affectedPlans(t *tx) []*planRecord {
-	return slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
+// isToBeErased judges a stored message together with its edited versions, and counts it if it is undecided.
+func (e *eraser) isToBeErased(m storedMessage, edits []*broker.Stored) bool {
+	found, doubt := e.finder.inMessage(m.Stored)
+	for _, edit := range edits {
+		edit.Message.Broker = m.Message.Broker // selects the schema registry that decodes the body
+		inEdit, doubtOfEdit := e.finder.inMessage(edit)
+		found, doubt = found || inEdit, cmp.Or(doubt, doubtOfEdit)
+	}
+	name := strconv.FormatInt(m.seq, 10)
+	if found || doubt == nil {
+		e.finder.checkUndisputed(name, found)
+		if found {
+			e.certain = append(e.certain, m.seq)
+		}
+		return found
+	}
+	match := UncertainMatch{Name: name, Kind: leftStored, Command: "holdfast show " + name}
+	return e.finder.decide(match, doubt, &e.undecided) == decidedAlso
+}
+
+// affectedPlans returns the plans that an erasure of these messages must cancel: those that may still send something,
+// and have the value or one of the messages. It also returns their ids, in order.
+func (e *eraser) affectedPlans(t *tx, messages []int64) (plans []*planRecord, ids []int64) {
+	plans = slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
 		if p.Stage.Final() && !p.hasUnsettledItems() {
 			return true
 		}
 		record := t.EncodeRecord(p)
-		return len(p.itemsAt(t, e.Messages)) == 0 && recordScrubber[planRecord](t, e.inUnrelated)(record) == record
+		return len(p.itemsAt(t, messages)) == 0 && recordScrubber[planRecord](t, e.inUnrelated)(record) == record
 	})
+	for _, p := range plans {
+		ids = append(ids, p.ID)
+	}
+	slices.Sort(ids)
+	return plans, ids
 }
 
-// setCancelledAndHash sets Cancelled, and then Hash, which covers it.
-func (e *eraser) setCancelledAndHash(plans []*planRecord) {
-	e.Cancelled = nil
-	for _, p := range plans {
-		e.Cancelled = append(e.Cancelled, p.ID)
+// findPlans returns the plans to cancel, and sets Cancelled and Hash. The hash leaves out what the person has added by
+// name, so that they can answer a preview and confirm it in one step.
+func (e *eraser) findPlans(t *tx) (plans []*planRecord) {
+	plans, e.Cancelled = e.affectedPlans(t, e.Messages)
+	ofCertain := e.Cancelled
+	if len(e.certain) < len(e.Messages) {
+		_, ofCertain = e.affectedPlans(t, e.certain)
 	}
-	slices.Sort(e.Cancelled)
-	e.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, e.Messages, e.Cancelled)))
+	e.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, e.certain, ofCertain)))
+	return plans
 }
 
 // erase cancels the affected plans, deletes the messages and scrubs the texts. hash is that of the preview, or empty.
 func (e *eraser) erase(t *tx, hash string, by Act) error {
 	e.findRelated(t)
-	plans := e.affectedPlans(t)
-	e.setCancelledAndHash(plans)
+	plans := e.findPlans(t)
 	if hash != "" && hash != e.Hash {
 		return errorf(ErrConflict, "nothing was erased: the messages or plans have changed since the preview, so check a new one")
 	}
@@ -296,11 +343,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages)) // the index is on -seq
 	change.apply(t)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(states)))
-	event := Event{Action: "erased", Count: int64(len(states))}
-	if !e.Complete {
-		event.Detail = "INCOMPLETE: " + e.describeLeft()
-	}
-	by.audit(t, event)
+	by.audit(t, Event{Action: "erased", Count: int64(len(states)), Detail: e.auditDetail()})
 
 	err := e.scrubTexts(t)
 	forgetQuotes(t, quotes)
@@ -327,74 +370,6 @@ func (e *eraser) cleanIndex(ctx context.Context) (err error) {
 	return err
 }
 
-// This section finds a value that is to be erased: either in one field of a message, or anywhere in it.
-
-// fieldMatcher finds the messages in which one field has a value, even if the policy hides that field. The field is
-// written as body.PATH or header.NAME.
-type fieldMatcher struct {
-	field, value string
-	anywhere     scrub.Matcher // finds the value in a text
-}
-
-func (f fieldMatcher) checkFieldName() error {
-	if !strings.Contains(f.field, ".") || columns.Check(f.field) != nil || f.field != sanitize(f.field, maxLine) {
-		return errorf(ErrInvalid, "name the field as body.PATH or header.NAME, such as body.customer.id")
-	}
-	return nil
-}
-
-func (f fieldMatcher) is(text string) bool {
-	return strings.EqualFold(strings.TrimSpace(text), f.value)
-}
-
-// inMessage reports whether the field has the value. unreadable says why the field, or an item of it, could not be
-// compared.
-func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
-	if wanted, isHeader := strings.CutPrefix(f.field, "header."); isHeader {
-		for name, header := range m.Message.Headers {
-			if strings.EqualFold(name, wanted) && f.is(headerText(header)) {
-				return true, nil
-			}
-		}
-		return false, nil
-	}
-	body := content.Decode(m.Message)
-	tree, unreadable := body.Tree()
-	if tree == nil && len(body.Text) > 0 {
-		if body.Unread() == nil && utf8.Valid(body.Text) && !f.anywhere.In(string(body.Text)) {
-			return false, nil // whatever its fields are meant to be, none has the value
-		}
-		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
-	}
-	quotedPath := strings.TrimPrefix(f.field, "body.")
-	path := strings.ReplaceAll(quotedPath, `"`, "")
-	tree.At(path, func(v *content.Value) {
-		switch scalar := v.Scalar(); {
-		case v.Kind == content.Unreadable:
-			unreadable = cmp.Or(unreadable, content.ErrField)
-		case scalar == nil:
-			unreadable = cmp.Or(unreadable, content.ErrObject)
-		default:
-			found = found || slices.ContainsFunc(scalar.Forms(), f.is)
-		}
-	})
-	return found, unreadable
-}
-
-func headerText(header any) string {
-	if raw, ok := header.([]byte); ok {
-		header = string(raw)
-	}
-	return triage.Text(header)
-}
-
-// afterName returns a matcher that finds the value only where it follows the name of its field, as in the filter
-// customer.id=42.
-func (f fieldMatcher) afterName() scrub.Matcher {
-	kind, path, _ := strings.Cut(f.field, ".")
-	return scrub.NewMatcher(`(?:`+kind+`\.)?`+regexp.QuoteMeta(path)+`["'\\ :=!]+`, f.value)
-}
-
 // relatedRows names the groups and plans of the erased messages. An erasure by field replaces the bare value only in
 // these: in other rows, 42 is probably not customer 42.
 type relatedRows struct {
@@ -410,43 +385,6 @@ func (e *eraser) findRelated(t *tx) {
 	// The index of items is on -seq.
 	e.related.plans = queryColumn[int64](t, `SELECT DISTINCT plan_id FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
 }
-
-// valueMatcher finds the messages that have a value anywhere.
-type valueMatcher struct{ scrub.Matcher }
-
-// inMessage looks for the value in the body, the errors, the ids and the headers. unreadable says why the answer is not
-// certain: a part of the body could not be decoded, or the value may be only a part of a word.
-func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
-	body := content.Decode(m.Message)
-	entry := triage.NewEntry(m, triage.Detail{})
-	texts := []string{
-		string(body.Text), triage.Failure(m), entry.FirstError, entry.ID, entry.Key,
-		m.Message.ID, m.Message.CorrelationID, m.Message.Type, m.Message.ReplyTo,
-	}
-	// A field of a binary body, such as protobuf, may have a second form that body.Text lacks, so search that too. But
-	// leave out the number that encodes a date or an enum, because day 20800 is not customer 20800.
-	body.BinaryTree().Walk(func(field *content.Value) {
-		if asScalar := field.Own; asScalar != nil { // an object that is also one value, such as an amount of money
-			texts = append(texts, asScalar.Text)
-		} else if field.Encoded != "" && content.ParseNumber(field.Encoded) == nil {
-			texts = append(texts, field.Encoded)
-		}
-	})
-	for name, header := range m.Message.Headers {
-		if name != broker.HeaderEditedBy { // an operator's address does not make the messages that she has edited hers
-			texts = append(texts, headerText(header))
-		}
-	}
-	found = slices.ContainsFunc(texts, v.In)
-	if found && !slices.ContainsFunc(texts, v.CertainlyIn) {
-		return false, errPartOfWord
-	}
-	return found, body.Unread()
-}
-
-// errPartOfWord reports an uncertain match in a language that is written without spaces. There, one name can be the
-// start of another person's: 王伟明 is not 王伟.
-var errPartOfWord = errors.New("the value is within a text without spaces, and may be part of another name: search for it, and erase the right messages by their ids")
 
 // Errors, notes and filters may quote a value that is to be erased. This section scrubs the tables that keep such
 // texts: it replaces the value by ***.

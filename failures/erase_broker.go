@@ -37,6 +37,9 @@ type Leftover struct {
 	// Unchecked says why they could not be checked. It is empty if they have the value.
 	Unchecked string `json:"unchecked,omitempty"`
 
+	// Partial is true if they were read, and have the value only as part of a longer text. Unchecked then says so.
+	Partial bool `json:"partial,omitempty"`
+
 	// Next tells a person what to do. Command is the command to which it refers, if any.
 	Next    string `json:"next"`
 	Command string `json:"command,omitempty"`
@@ -58,6 +61,8 @@ func (l Leftover) String() string {
 	}
 	text = joinPresent(" on ", joinPresent(" in ", text, l.Queue), l.Broker)
 	switch {
+	case l.Partial:
+		return text + " may be this customer's: " + l.Unchecked
 	case l.Unchecked != "":
 		return text + " could not be checked: " + l.Unchecked
 	case l.Count == 1:
@@ -86,8 +91,9 @@ type brokerSurvey struct {
 	left    []Leftover        // those that no server can check
 }
 
-// checkBrokers returns the failed messages on the brokers that have the value, or could not be checked.
-func checkBrokers(ctx context.Context, db database, field, value string) ([]Leftover, error) {
+// checkBrokers returns the failed messages on the brokers that have the value, or could not be checked. It adds
+// the servers' other findings to those of finder.
+func checkBrokers(ctx context.Context, db database, finder *valueFinder) ([]Leftover, error) {
 	var survey brokerSurvey
 	err := db.read(ctx, "looking for failed messages on the brokers", func(t *tx) error {
 		survey = surveyBrokers(t)
@@ -107,11 +113,14 @@ func checkBrokers(ctx context.Context, db database, field, value string) ([]Left
 	}
 	left := slices.Concat(survey.left, leftWithoutReader(byReader[""]))
 	for _, reader := range slices.Sorted(maps.Keys(brokersOf)) {
-		found, err := askToCheck(ctx, db, reader, erasureCheck{Field: field, Value: value, Brokers: brokersOf[reader], Queues: byReader[reader]})
+		answer, err := askToCheck(ctx, db, reader, erasureCheck{ErasureRequest: finder.ErasureRequest, Brokers: brokersOf[reader], Queues: byReader[reader]})
 		if err != nil {
-			found = []Leftover{{Kind: leftHeld, Count: queues.Uncounted, Unchecked: err.Error(), Next: nextRunServe}}
+			left = append(left, Leftover{Kind: leftHeld, Count: queues.Uncounted, Unchecked: err.Error(), Next: nextRunServe})
+			continue
 		}
-		left = append(left, slices.DeleteFunc(found, func(l Leftover) bool { return slices.Contains(survey.left, l) })...)
+		finder.HasField = finder.HasField || answer.Findings.HasField
+		finder.Uncertain = append(finder.Uncertain, answer.Findings.Uncertain...)
+		left = append(left, slices.DeleteFunc(answer.Leftovers, func(l Leftover) bool { return slices.Contains(survey.left, l) })...)
 	}
 	return left, ctx.Err()
 }
@@ -250,13 +259,13 @@ func leftInPlace(in Source, count int64) Leftover {
 
 // erasureCheck asks a server to look for a value.
 type erasureCheck struct {
-	Field, Value string
-	Brokers      []string // those for which this server answers
-	Queues       []queueToCheck
+	ErasureRequest
+	Brokers []string // those for which this server answers
+	Queues  []queueToCheck
 }
 
 // askToCheck has the server named reader carry out a check.
-func askToCheck(ctx context.Context, db database, reader string, check erasureCheck) ([]Leftover, error) {
+func askToCheck(ctx context.Context, db database, reader string, check erasureCheck) (*holdAnswer, error) {
 	_, serverKey, err := exchangeWithReader(ctx, db, reader, holdRequest{})
 	if err != nil {
 		return nil, err
@@ -269,10 +278,10 @@ func askToCheck(ctx context.Context, db database, reader string, check erasureCh
 	if err != nil {
 		return nil, err
 	}
-	if len(answers) != 1 {
+	if len(answers) != 1 || answers[0].Findings == nil { // an older server sends none, and overlooks uncertain matches
 		return nil, errors.New("holdfast serve could not read the request")
 	}
-	return answers[0].Leftovers, nil
+	return &answers[0], nil
 }
 
 // answerErasure is the server's side of [askToCheck]. It gives no answer to a request that it cannot read.
@@ -281,7 +290,7 @@ func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessag
 	if request.open(&check) != nil {
 		return nil
 	}
-	e, err := newEraser(s.db, check.Field, check.Value)
+	finder, err := newValueFinder(check.ErasureRequest)
 	if err != nil {
 		return nil
 	}
@@ -294,10 +303,10 @@ func (s *planScheduler) answerErasure(ctx context.Context, request *sealedMessag
 	checked := map[Source]bool{}
 	for _, q := range survey.queues {
 		b := s.brokers[q.Broker]
-		c := queueChecker{queueToCheck: q, driver: b.scanner(), namespace: b.Namespace, inMessage: e.inMessage}
+		c := queueChecker{queueToCheck: q, driver: b.scanner(), namespace: b.Namespace, finder: finder}
 		survey.left = append(survey.left, c.run(ctx, checked)...)
 	}
-	return []holdAnswer{{Leftovers: survey.left}}
+	return []holdAnswer{{Leftovers: survey.left, Findings: &finder.erasureFindings}}
 }
 
 // addListed adds the failure queues that a broker has now. The database knows only those that a server takes or
@@ -344,13 +353,15 @@ type queueChecker struct {
 	queueToCheck
 	driver    broker.Sifter
 	namespace string
-	inMessage func(*broker.Stored) (found bool, unreadable error)
+	finder    *valueFinder
 }
 
 // queueFindings is the result of one scan.
 type queueFindings struct {
 	ids, inPlace []string        // of the matches; those inPlace can only be removed by their consumer
 	otherIDs     map[string]bool // of the messages that do not match
+
+	undecided undecidedMatches
 
 	unchecked int64 // may be [queues.Uncounted]
 	cause     string
@@ -385,6 +396,7 @@ func (c *queueChecker) run(ctx context.Context, checked map[Source]bool) (left [
 		checked[Source{c.Broker, name}] = true
 		found := c.check(ctx, name)
 		left = append(left, c.describeMatches(name, &found)...)
+		left = append(left, found.undecided.leftovers(Leftover{Kind: c.Kind, Broker: c.Broker, Queue: name})...)
 		// Retries that a broker can neither show nor count are like its live work: nothing tells when there are none.
 		isLiveWork := c.Kind == leftRetrying && found.unchecked < 0 && c.Count <= 0
 		if found.unchecked != 0 && !isLiveWork {
@@ -409,8 +421,10 @@ func (c *queueChecker) check(ctx context.Context, name string) (found queueFindi
 	case q.Empty() && q.Consumers == 0:
 	default:
 		var isComplete bool
+		listedBefore := len(c.finder.Uncertain)
 		isComplete, err = contents.HoldsOf(c.driver).Scan(ctx, name, func(q readcost.Queue) (scan contents.HoldScan, err error) {
 			found = queueFindings{otherIDs: map[string]bool{}} // a scan is repeated if a consumer has disturbed it
+			c.finder.Uncertain = c.finder.Uncertain[:listedBefore]
 			return c.scan(ctx, q, &found)
 		})
 		if err == nil && !isComplete {
@@ -454,7 +468,7 @@ func (c *queueChecker) scan(ctx context.Context, q readcost.Queue, found *queueF
 	options := triage.ListOptions{Window: triage.WindowOf(q.Depth), ScanLimit: maxHeld}
 	outcome, err := triage.List(ctx, c.driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
 		m.Message.Broker = c.Broker // selects the schema registry that decodes the body
-		found.add(m, c.inMessage)
+		found.add(m, c.hasValue(m, q.Name, found))
 		return nil
 	})
 	switch {
@@ -469,8 +483,24 @@ func (c *queueChecker) scan(ctx context.Context, q readcost.Queue, found *queueF
 	return contents.HoldScan{Gone: outcome.Gone}, err
 }
 
-func (f *queueFindings) add(m *broker.Stored, inMessage func(*broker.Stored) (bool, error)) {
-	matches, unreadable := inMessage(m)
+// hasValue judges a message of the queue with this name, and counts it in found if it is undecided.
+func (c *queueChecker) hasValue(m *broker.Stored, queue string, found *queueFindings) bool {
+	matches, doubt := c.finder.inMessage(m)
+	if matches || doubt == nil {
+		return matches
+	}
+	match := UncertainMatch{Name: heldKey(parseMessages([]storedMessage{{Stored: m}})[0]), Kind: c.Kind, Broker: c.Broker, Queue: c.Queue}
+	switch id := triage.Name(m); {
+	case !plainID.MatchString(id):
+	case c.Kind == leftFailed:
+		match.Command = c.command("show --no-store", queue, id)
+	case c.Queue != queue: // --from needs the queue in which it has failed, which is not known for every delay queue
+		match.Command = c.command("show --no-store --from "+textfmt.ShellWord(queue), c.Queue, id)
+	}
+	return c.finder.decide(match, doubt, &found.undecided) == decidedAlso
+}
+
+func (f *queueFindings) add(m *broker.Stored, matches bool) {
 	switch {
 	case matches && m.InPlace != "":
 		f.inPlace = append(f.inPlace, triage.Name(m))
@@ -479,9 +509,6 @@ func (f *queueFindings) add(m *broker.Stored, inMessage func(*broker.Stored) (bo
 	default:
 		f.otherIDs[triage.Name(m)] = true
 		f.otherIDs[m.Message.ID] = true
-		if unreadable != nil {
-			f.skip(1, unreadable.Error())
-		}
 	}
 }
 

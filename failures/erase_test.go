@@ -23,11 +23,11 @@ func eraseCustomer(s *testStore, stored func() string) {
 	must(s, s.Groups.Annotate(s.ctx, s.groups(noFilter)[0].ID, failures.Annotation{Note: new("ask " + erasedValue)}, failures.Act{By: "anna", Why: "for " + erasedValue}))
 	s.discard(erasedValue)
 	open := s.plan(failures.Request{Kind: failures.Discard})
-	e, err := s.PreviewEraseByField(s.ctx, "", erasedValue)
+	e, err := s.PreviewErase(s.ctx, failures.ErasureRequest{Value: erasedValue})
 	must(s, err)
 	equal(s, "the preview", []any{e.Messages, e.Cancelled, erasedPattern.MatchString(stored())}, []any{[]int64{1, 2, 3}, []int64{open.ID}, true})
 	for range 2 {
-		_, err = s.EraseByField(s.ctx, "", erasedValue, "", failures.Act{By: "anna", Why: "for " + erasedValue})
+		_, err = s.Erase(s.ctx, failures.ErasureRequest{Value: erasedValue}, "", failures.Act{By: "anna", Why: "for " + erasedValue})
 		must(s, err)
 		equal(s, "what is left", []any{s.count("state:all"), erasedPattern.MatchString(stored())}, []any{int64(1), false})
 	}

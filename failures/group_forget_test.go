@@ -15,7 +15,7 @@ func TestGroups_forget_values_of_erased_messages(t *testing.T) {
 		s.ingestAndGroup(parked("orders", "blocked customer Jones", body), parked("orders", "cannot mail jones@example.com", body),
 			parked("orders", "cannot mail smith@example.com", "{}"))
 		ids := []string{s.message(1).Group, s.message(2).Group}
-		_, err := s.EraseByField(s.ctx, "body.id", "42", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Field: "body.id", Value: "42"}, "", anna)
 		must(s, err)
 		for i, id := range ids {
 			g, err := s.Groups.Get(s.ctx, id)

@@ -64,7 +64,7 @@ func TestErase_takes_a_value_out_of_a_group_of_former_rules(t *testing.T) {
 		record := fmt.Sprintf(`{"ID":%q,"Root":%[1]q,"Title":"Error: customer # is blocked","Rules":1,"Blanks":[{"values":{"471108":1,"12":1}}]}`, id)
 		must(s, s.execSQL(`UPDATE {groups} SET id = $1, root = $1, record = $2`, id, record))
 		must(s, s.execSQL(`UPDATE {bins} SET group_id = $1`, id))
-		_, err := s.EraseByField(s.ctx, "", "471108", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Value: "471108"}, "", anna)
 		must(s, err)
 		equal(s, "the erased value's count", s.groups(noFilter)[0].Blanks[0].Values["471108"], int64(0))
 	})

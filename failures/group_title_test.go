@@ -46,7 +46,7 @@ func TestTitlesOfJoinedGroupsHideValuesOfRemovedMessages(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.ingestAndGroup(parked("orders", "Jones is blocked", `{"card":"Jones","id":"gone"}`), parked("orders", "no funds", "{}"))
 		must(s, s.Groups.Join(s.ctx, s.message(2).Group, s.message(1).Group, anna))
-		_, err := s.EraseByField(s.ctx, "", "gone", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Value: "gone"}, "", anna)
 		must(s, err)
 		equal(s, "notifications", s.announced(), map[string]string{"no funds": "new"})
 	})
@@ -79,7 +79,7 @@ func TestErasedMessagesLeaveNoValuesInTheirGroups(t *testing.T) {
 		s.ingestAndGroup(login,
 			parked("orders", "cannot mail ada@example.com", `{"id":40}`), parked("orders", "cannot mail ben@example.com", `{"id":41}`))
 		blocked, mail := s.message(1).Group, s.message(2).Group
-		_, err := s.EraseByField(s.ctx, "body.id", "40", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Field: "body.id", Value: "40"}, "", anna)
 		must(s, err)
 		g, err := s.Groups.Get(s.ctx, blocked)
 		must(s, err)

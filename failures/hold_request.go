@@ -56,7 +56,9 @@ type holdRequest struct {
 
 // holdAnswer is what a replay would take from the hold of one queue.
 type holdAnswer struct {
-	Leftovers []Leftover `json:",omitempty"` // the whole answer to an erasure
+	// These are the whole answer to an erasure.
+	Leftovers []Leftover       `json:",omitempty"`
+	Findings  *erasureFindings `json:",omitempty"`
 
 	Source   Source
 	Messages []heldMessage     // the oldest first

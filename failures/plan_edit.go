@@ -89,7 +89,7 @@ func (p *planRecord) loadEdit(t *tx) {
 
 func (r *Request) edits() bool { return r.Edit != nil || len(r.Changes) > 0 }
 
-// parsedChanges parses Changes, for showing or comparing them. It returns an empty patch if [Store.EraseByField] has made them
+// parsedChanges parses Changes, for showing or comparing them. It returns an empty patch if [Store.Erase] has made them
 // unreadable. Sending must fail in that case, so it uses [actionBuilder].changes instead.
 func (r *Request) parsedChanges() patch.Patch {
 	changes, _ := patch.Parse(r.Changes)

@@ -28,7 +28,7 @@ func (s *testStore) ingestBodies(bodies ...string) {
 func TestRemoval_leaves_the_messages_in_between(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.ingestBodies("1", "obsolete", "private", "2", "private", "obsolete", "3")
-		_, err := s.EraseByField(s.ctx, "", "private", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Value: "private"}, "", anna)
 		must(s, err)
 		s.discard("obsolete")
 		s.ageMessages(15 * day)
@@ -42,7 +42,7 @@ func TestErase_takes_only_the_whole_value_of_its_field(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		others := []string{`{"customer":421}`, `{"customer":142}`, `{"order":42}`, "no fields"}
 		s.ingestBodies(append(others, `{"customer":42}`)...)
-		_, err := s.EraseByField(s.ctx, "body.customer", "42", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Field: "body.customer", Value: "42"}, "", anna)
 		must(s, err)
 		equal(s, "stored", s.storedBodies(), others)
 	})

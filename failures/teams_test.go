@@ -77,9 +77,9 @@ func TestTeams_keep_their_notes_in_a_split_and_lose_erased_values(t *testing.T) 
 		wantErrorIs(s, s.on("shop").Groups.Split(s.ctx, id, 1, ben), failures.ErrOutside)
 		must(s, s.Groups.Split(s.ctx, id, 1, anna))
 		equal(s, "the parts", []string{s.on("shop").groups("number:2")[0].Note, s.on("hr").groups(noFilter)[0].Note}, []string{"ask c4711", ""})
-		_, err := s.EraseByField(s.ctx, "", "c4711", "", anna)
+		_, err := s.Erase(s.ctx, failures.ErasureRequest{Value: "c4711"}, "", anna)
 		must(s, err)
-		_, err = s.EraseByField(s.ctx, "", "shop", "", anna) // also the name of a team and of a broker
+		_, err = s.Erase(s.ctx, failures.ErasureRequest{Value: "shop"}, "", anna) // also the name of a team and of a broker
 		must(s, err)
 		s.ingestOn("shop", parked("tasks", "order 2 failed", "{}"))
 		g := s.on("shop").groups(noFilter)[0]

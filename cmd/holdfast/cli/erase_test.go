@@ -176,7 +176,7 @@ func TestEraseIsIncompleteWhileAHoldCannotBeRead(t *testing.T) {
 
 		stop()
 		o.erasePhone("--yes", cmdutil.ExitIncomplete, "could not be checked: no holdfast serve reads the brokers")
-		e, err := o.store.EraseByField(t.Context(), "", customerPhone, "", failures.Act{By: "anna"})
+		e, err := o.store.Erase(t.Context(), failures.ErasureRequest{Value: customerPhone}, "", failures.Act{By: "anna"})
 		if !errors.Is(err, failures.ErrIncomplete) || !e.Erased || e.Complete || len(e.Left) != 1 || e.Left[0].Count != -1 {
 			t.Errorf("got %+v, %v", e, err)
 		}
@@ -210,6 +210,6 @@ func TestEraseIsIncompleteWhileAStoredBodyMayHaveTheValue(t *testing.T) {
 		r := o.erasePhone("--yes --field body.customer.phone", cmdutil.ExitIncomplete, "1 stored message could not be checked")
 		o.runLine(o.suggestedCommand(r, "show"), cmdutil.ExitOK, "hers-broken")
 		o.want(o.runWith("hers-broken", "erase", "--yes"), cmdutil.ExitOK, "Erased 1 message")
-		o.erasePhone("--yes --field body.customer.phone", cmdutil.ExitOK)
+		o.erasePhone("--yes --field body.customer.phone --accept-missing-field", cmdutil.ExitOK)
 	})
 }

@@ -11,7 +11,7 @@ import (
 const Header = "Holdfast-Api-Revision"
 
 // current must be raised whenever the command begins to rely on a new route, parameter or field.
-const current = 2
+const current = 3
 
 // Set adds this build's revision to the headers of a response.
 func Set(h http.Header) { h.Set(Header, strconv.Itoa(current)) }

@@ -204,14 +204,8 @@ func (m *Message) textHasWords(c *Node, i int, text string) bool {
 // filter may have many conditions.
 func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
 	const maxCachedBytes = 1 << 20
-	if len(text) > maxCachedBytes { // Tokenize also yields each word's length, which is dropped here
-		return func(yield func(searchindex.Term) bool) {
-			for word := range searchindex.Tokenize(text) {
-				if !yield(word) {
-					return
-				}
-			}
-		}
+	if len(text) > maxCachedBytes {
+		return termsOf(text)
 	}
 	if m.words == nil {
 		m.words = make([][]searchindex.Term, len(m.Texts()))
@@ -220,6 +214,23 @@ func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
 		m.words[i] = searchindex.Phrase(text)
 	}
 	return slices.Values(m.words[i])
+}
+
+// Finder returns a function that reports whether a search for value, in quotes, finds it in a text.
+func Finder(value string) func(text string) bool {
+	phrase := searchindex.Phrase(LiteralBackslashes.Replace(value))
+	return func(text string) bool { return len(phrase) > 0 && hasPhrase(termsOf(text), phrase) }
+}
+
+// termsOf yields the words of a text, without their lengths.
+func termsOf(text string) iter.Seq[searchindex.Term] {
+	return func(yield func(searchindex.Term) bool) {
+		for word := range searchindex.Tokenize(text) {
+			if !yield(word) {
+				return
+			}
+		}
+	}
 }
 
 // hasPhrase slides a window over words, and reports whether it ever equals phrase.

@@ -204,7 +204,7 @@ func TestFormats_are_erased_alike(t *testing.T) {
 	s := newSample(t)
 	store, _ := storeWith(t, s.messages...)
 	s.check(t, question{"42", func(o record) int { return truth(o.customer == 42) }}, func(value string) (ids []string, _ triage.Unchecked) {
-		e, err := store.EraseByField(t.Context(), "body.order.customer.id", value, "", anna)
+		e, err := store.Erase(t.Context(), failures.ErasureRequest{Field: "body.order.customer.id", Value: value}, "", anna)
 		wantIncompleteIf(t, e.Unreadable > 0, err)
 		for _, number := range e.Messages {
 			ids = append(ids, s.messages[number-1].ID)

@@ -49,7 +49,7 @@ func checkPath(t *testing.T, m *broker.Message, path string) {
 	}
 
 	must(t, store.CatchUp(t.Context()))
-	erased, err := store.EraseByField(t.Context(), field, "4242", "", anna)
+	erased, err := store.Erase(t.Context(), failures.ErasureRequest{Field: field, Value: "4242"}, "", anna)
 	must(t, err)
 	if len(erased.Messages) != 1 {
 		t.Errorf("%s erases %v", field, erased.Messages)
@@ -105,9 +105,9 @@ func TestFormats_erase_no_longer_name(t *testing.T) {
 	for value, c := range map[string]struct {
 		longer   string
 		doubtful int64
-	}{"王伟": {"王伟明", 1}, "김민": {"김민수", 1}, "राम": {"रामेश", 0}, "Արա": {"Արամ", 0}} {
+	}{"王伟": {"王伟明", 1}, "김민": {"김민수", 1}, "राम": {"रामेश", 1}, "Արա": {"Արամ", 0}} {
 		store, _ := storeWith(t, &broker.Message{Body: fmt.Appendf(nil, `{"name":%+q}`, value)}, &broker.Message{Body: fmt.Appendf(nil, `{"name":%q}`, c.longer)})
-		erased, err := store.EraseByField(t.Context(), "", value, "", anna)
+		erased, err := store.Erase(t.Context(), failures.ErasureRequest{Value: value}, "", anna)
 		wantIncompleteIf(t, c.doubtful > 0, err)
 		if !slices.Equal(erased.Messages, []int64{1}) || erased.Unreadable != c.doubtful {
 			t.Errorf("%s: %+v", value, erased)

@@ -103,7 +103,7 @@ func (c *cell) stageHeldInPlace() {
 
 // erase previews or erases the orders with a number.
 func (c *cell) erase(number string, flags ...string) (out string, code int) {
-	cmd := c.command(c.Context(), append([]string{"erase", "--field=body.number"}, flags...)...)
+	cmd := c.command(c.Context(), append([]string{"erase", "--field=body.number", "--accept-missing-field"}, flags...)...)
 	cmd.Stdin = strings.NewReader(number)
 	printed, _ := cmd.CombinedOutput() // the caller gets the exit code
 	return string(printed), cmd.ProcessState.ExitCode()

@@ -45,8 +45,8 @@ var failureStoreMutations = []mutation{
 		name: "erase-prefix",
 		harm: "Erasing customer 42 also erases customer 421.",
 		in:   "failures",
-		from: "strings.EqualFold(strings.TrimSpace(text), f.value)",
-		to:   "strings.HasPrefix(text, f.value)",
+		from: "strings.EqualFold(strings.TrimSpace(text), f.Value)",
+		to:   "strings.HasPrefix(text, f.Value)",
 		pkg:  "failures", test: "TestErase_takes_only_the_whole_value_of_its_field/sqlite",
 	},
 	{

@@ -37,8 +37,8 @@ type Records interface {
 	Audit(ctx context.Context, f failures.AuditFilter, p failures.Paging) (failures.Page[failures.Event], error)
 	DeclareRestore(ctx context.Context, by failures.Act) error
 	DismissRestore(ctx context.Context, by failures.Act) error
-	PreviewEraseByField(ctx context.Context, field, value string) (failures.Erasure, error)
-	EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (failures.Erasure, error)
+	PreviewErase(ctx context.Context, request failures.ErasureRequest) (failures.Erasure, error)
+	Erase(ctx context.Context, request failures.ErasureRequest, hash string, by failures.Act) (failures.Erasure, error)
 }
 
 // Messages finds stored messages. A list or a count for people comes from [Backend.Failed].

@@ -94,13 +94,18 @@ func (r remoteRecords) DismissRestore(ctx context.Context, by failures.Act) erro
 	return r.api.Post(ctx, "restore/dismiss", params("why", by.Why), &struct{}{})
 }
 
-func (r remoteRecords) PreviewEraseByField(ctx context.Context, field, value string) (e failures.Erasure, err error) {
-	err = r.api.Post(ctx, "erase", params("field", field, "value", value), &e)
+func erasureParams(request failures.ErasureRequest, more ...any) url.Values {
+	return params(append(more, "field", request.Field, "value", request.Value, "accept_missing_field", request.AcceptMissingField,
+		"also", request.Also, "keep", request.Keep)...)
+}
+
+func (r remoteRecords) PreviewErase(ctx context.Context, request failures.ErasureRequest) (e failures.Erasure, err error) {
+	err = r.api.Post(ctx, "erase", erasureParams(request), &e)
 	return e, err
 }
 
-func (r remoteRecords) EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (e failures.Erasure, err error) {
-	err = r.api.Post(ctx, "erase", params("field", field, "value", value, "confirm", true, "hash", hash, "why", by.Why), &e)
+func (r remoteRecords) Erase(ctx context.Context, request failures.ErasureRequest, hash string, by failures.Act) (e failures.Erasure, err error) {
+	err = r.api.Post(ctx, "erase", erasureParams(request, "confirm", true, "hash", hash, "why", by.Why), &e)
 	return e, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -35,6 +36,9 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 	if err != nil {
 		return report.Answer{}, err
 	}
+	if rc.user == nil {
+		return answerOnlyPause(rc, &r, directory)
+	}
 	source, err := sourceOfReport(rc, &r, directory)
 	if err != nil {
 		return report.Answer{}, err
@@ -52,6 +56,28 @@ func receiveReport(rc *requestContext) (report.Answer, error) {
 		directory, err = directoryForReport(rc, report.MinInterval/2)
 	}
 	return directory.Queues[source].Answer(r.Active, directory.At), err
+}
+
+// answerOnlyPause answers the consumer of a local user whom the console does not admit. It must obey a pause. But nothing
+// of its report is kept, because a false one could hide or raise an alarm, or take a share of a rate limit.
+//
+// Only the broker is looked up, so a queue that is not paused gets the same answer as one that does not exist.
+func answerOnlyPause(rc *requestContext, r *report.Report, directory queuestate.Directory) (report.Answer, error) {
+	onEveryBroker := map[incident.Source]bool{}
+	for _, b := range rc.Brokers {
+		onEveryBroker[incident.Source{Broker: b.Name, Queue: r.Queue}] = true
+	}
+	for watched := range directory.Queues { // another serve on this store may have further brokers
+		onEveryBroker[incident.Source{Broker: watched.Broker, Queue: r.Queue}] = true
+	}
+	possible, _ := matchBroker(r, slices.Collect(maps.Keys(onEveryBroker)), directory)
+	switch len(possible) {
+	case 0:
+		return report.Answer{}, httpErrorf(http.StatusNotFound, "it does not watch this broker: check the file of serve")
+	case 1:
+		return report.Answer{PauseOnly: true, Paused: directory.Queues[possible[0]].Paused(), IntervalSeconds: int64(report.Interval.Seconds())}, nil
+	}
+	return report.Answer{}, httpErrorf(http.StatusConflict, "it watches several brokers: add ?broker=NAME to serve's URL")
 }
 
 // directoryForReport returns the watched queues with their controls, at most maxAge old. Its error has no cause, so it

@@ -26,6 +26,15 @@ type localUsers struct {
 	group string // a group's name
 }
 
+// notAdmittedError refuses a program on this machine that runs as another user, or as an unknown one.
+type notAdmittedError struct{ error }
+
+func (e notAdmittedError) Unwrap() error { return e.error }
+
+func notAdmitted(format string, args ...any) error {
+	return notAdmittedError{httpErrorf(http.StatusForbidden, format, args...)}
+}
+
 // authenticateLocal handles the requests to a console without a login.
 func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 	if !isFromThisMachine(r) {
@@ -38,7 +47,7 @@ func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 	// Every user can connect to localhost, and would so get past the file modes of the store and of the configuration.
 	uid, err := peeruser.Of(r)
 	if err != nil {
-		return nil, httpErrorf(http.StatusForbidden, "this console has no login, and cannot tell which user you are (%v). "+
+		return nil, notAdmitted("this console has no login, and cannot tell which user you are (%v). "+
 			"Its owner can set up a sign-in, or start it with --all-local-users", err)
 	}
 	if uid == a.local.owner {
@@ -52,8 +61,8 @@ func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 	if uid == 0 || (err == nil && isMember(account, a.local.group)) {
 		return admin, nil
 	}
-	return nil, httpErrorf(http.StatusForbidden, "this console has no login, so it admits only its owner, root and the group %[1]s. "+
-		"Have %[2]s added to that group (groupadd -f %[1]s; usermod -aG %[1]s USER), or have its owner set up a sign-in, "+
+	return nil, notAdmitted("this console has no login, so it admits only its owner, root and the group %[1]s. "+
+		"Have the user “%[2]s” added to that group (groupadd -f %[1]s; usermod -aG %[1]s USER), or have its owner set up a sign-in, "+
 		"or start it with --all-local-users", a.local.group, admin.Name)
 }
 

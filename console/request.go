@@ -37,7 +37,8 @@ type requestContext struct {
 	ctx   context.Context // ends when the client leaves; for a POST, after actionTimeout instead
 	isAPI bool            // the path is under /api/v1/, so the answer is JSON and not a page
 
-	// user has sent the request. It is nil on a route that anyone may use, if the console has a login.
+	// user has sent the request. It is nil on a route that anyone may use, if the console has a login. It is also nil for
+	// a user of this machine whom the console does not admit: see [route.isOpenToAllLocalUsers].
 	user *principal
 
 	// scopedStore is the failure store, limited to the queues for which the user has the route's role. Whatever lies
@@ -148,7 +149,11 @@ func (rc *requestContext) authorize(r route) (err error) {
 	if r.role == anyone && rc.Access.Guarded() {
 		return nil
 	}
-	if rc.user, err = rc.auth.authenticate(rc.r); err != nil {
+	rc.user, err = rc.auth.authenticate(rc.r)
+	if _, isOtherUser := errors.AsType[notAdmittedError](err); isOtherUser && r.isOpenToAllLocalUsers() {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	if rc.user.isReporter() {

@@ -51,6 +51,10 @@ const apiPrefix = "api/v1/"
 
 func (r route) apiPath() string { return apiPrefix + cmp.Or(r.path, "overview") }
 
+// isOpenToAllLocalUsers reports whether a console without a login runs the route for a user whom it does not admit.
+// Their consumers ask whether they are paused.
+func (r route) isOpenToAllLocalUsers() bool { return r.takesReport }
+
 // autoRefreshes reports whether the browser keeps the page up to date. Forms stay as they are.
 func (r route) autoRefreshes() bool { return r.page != "" && r.servesAPI && r.method == http.MethodGet }
 

@@ -23,6 +23,8 @@ type serveLink struct {
 	client   *report.Client  // nil if the consumer does not report
 	failures report.Failures // counts the failed attempts for the reports
 	applied  atomic.Int64    // the version of the operator's settings that are in force
+
+	warnedOfPauseOnly atomic.Bool
 }
 
 // startReports sends the first report, and then goes on reporting in the background.
@@ -57,6 +59,9 @@ func (c *Consumer) postReport(ctx context.Context, r report.Report) (report.Answ
 	answer, err := c.serve.client.Post(ctx, r)
 	if err != nil {
 		c.status.setServeError(err)
+	}
+	if answer.PauseOnly && !c.serve.warnedOfPauseOnly.Swap(true) {
+		c.emit(Event{Kind: EventWarning, Text: report.PauseOnlyWarning})
 	}
 	return answer, err
 }

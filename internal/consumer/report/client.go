@@ -18,7 +18,7 @@ import (
 // ErrUnknownToken is the answer to a wrong or missing token.
 var ErrUnknownToken = errors.New("serve does not know this consumer's token")
 
-// ErrNotAdmitted is the answer to a consumer that may not report, as to another user of a console without a login.
+// ErrNotAdmitted is the answer to a consumer that may not report, as to one on another machine than a console without a login.
 var ErrNotAdmitted = errors.New("serve does not admit this consumer")
 
 // Client posts a consumer's reports to serve, Holdfast's monitoring server.

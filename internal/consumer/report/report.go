@@ -104,7 +104,14 @@ type Answer struct {
 	Rate             float64 `json:"rate"`               // its share of the queue's limit, in calls a second; 0 is none
 	PassBrakeSeconds int64   `json:"pass_brake_seconds"` // for this long, its brake stays off
 	IntervalSeconds  int64   `json:"interval_seconds"`   // until the next report
+
+	// PauseOnly says that serve has kept nothing of the report, and tells only whether the queue is paused.
+	PauseOnly bool `json:"pause_only,omitempty"`
 }
+
+// PauseOnlyWarning explains [Answer].PauseOnly to whoever runs the consumer.
+const PauseOnlyWarning = "serve does not admit this consumer's user. The consumer obeys a pause, but no rate limit, and serve does not show it. " +
+	"To change that, set up a sign-in with a token for consumers, or on Linux add the user to the group holdfast"
 
 var (
 	// wordPattern matches an id or a state. It may be empty.

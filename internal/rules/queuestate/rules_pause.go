@@ -43,8 +43,9 @@ func (r *stateRules) remindersDue(pausedFor time.Duration) (n int) {
 	return n
 }
 
-// pauseIsEffective reports whether the queue is paused, and really stands still. Only consumers that report to serve
-// obey a pause. If others go on working, the queue is judged as usual, so that the pause does not hide their failures.
+// pauseIsEffective reports whether the queue is paused, and really stands still. Serve has a confirmation only from the
+// consumers that report. If others may go on working, the queue is judged as usual, so that the pause does not hide
+// their failures.
 func (q *Queue) pauseIsEffective(now time.Time) bool {
 	if !q.Control.Paused() {
 		return false

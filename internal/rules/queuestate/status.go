@@ -182,12 +182,13 @@ func (s Status) DoneLabel() string {
 // EmptyIn is EmptyInSeconds as a duration.
 func (s Status) EmptyIn() time.Duration { return time.Duration(s.EmptyInSeconds) * time.Second }
 
-// Confirmation says how many replicas have applied the current Control.
+// Confirmation says how many replicas have applied the current Control. A consumer whose reports serve does not get or
+// keep may obey or not, so the text claims nothing about it.
 func (s Status) Confirmation() string {
 	if s.Reporting+s.Silent == 0 {
-		return "No replica reports to serve, so none obeys yet"
+		return "No replica reports to serve, so none has confirmed it"
 	}
-	return fmt.Sprintf("Confirmed by %d of %s", s.Confirmed, textfmt.Count(s.Reporting+s.Silent, "replica"))
+	return fmt.Sprintf("Confirmed by %d of %s known to serve; any other consumer is not counted", s.Confirmed, textfmt.Count(s.Reporting+s.Silent, "replica"))
 }
 
 // Cause counts the recent failures of one group of similar errors, as the consumers report them. Reports have no error

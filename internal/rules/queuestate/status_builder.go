@@ -172,7 +172,7 @@ func (b *statusBuilder) describeControl() {
 		return
 	}
 	if !b.pauseIsEffective(b.now) {
-		s.Warnings = append(s.Warnings, "the pause does not stop this queue: it has consumers that do not report to serve")
+		s.Warnings = append(s.Warnings, "the pause may not stop this queue: it has consumers that do not report to serve")
 	}
 	if b.Track.Limits != nil {
 		var noneAccepted []queues.Code

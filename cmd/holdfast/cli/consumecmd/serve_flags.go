@@ -44,7 +44,11 @@ func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve hol
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, q := range queues {
-		switch answer, err := client.Check(ctx, broker.QueueName(ctx, b, q.name), q.brokerID); {
+		answer, err := client.Check(ctx, broker.QueueName(ctx, b, q.name), q.brokerID)
+		if answer.PauseOnly {
+			r.Warnf("%s: %s", q.name, report.PauseOnlyWarning)
+		}
+		switch {
 		case errors.Is(err, report.ErrUnknownToken):
 			return fmt.Errorf("%w: set HOLDFAST_SERVE_TOKEN to one with the role reporter", err)
 		case errors.Is(err, report.ErrNotAdmitted):
@@ -55,7 +59,7 @@ func checkServe(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve hol
 			r.Warnf("the consumer of %s would miss a pause, because it cannot report to serve: %v", q.name, err)
 		case answer.Paused:
 			r.Warnf("an operator has paused %s, so its consumer would start paused", q.name)
-		default:
+		case !answer.PauseOnly:
 			r.Notef("serve takes the reports of %s", q.name)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -48,7 +49,7 @@ func pausedSite(t *testing.T) (*replaySite, http.Handler) {
 		}
 		s.open("api/v1/queue/"+action, form, `"page"`)
 	}
-	h, err := Handler(Config{Store: s.store, Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}}})
+	h, err := Handler(Config{Store: s.store, OwnerKey: ownerkey.New(t.TempDir()), Brokers: []Broker{{Name: "main", Driver: s.broker, Queues: []string{"orders"}}}})
 	s.must(err)
 	return s, h
 }

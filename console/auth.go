@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
@@ -30,7 +32,9 @@ import (
 // authenticator finds out who has sent a request.
 type authenticator struct {
 	Access
-	local    localUsers                    // who is admitted if there is no login
+	local    localUsers    // who is admitted if there is no login
+	ownerKey *ownerkey.Key // admits the owner if there is no login, and the system cannot name users
+	logger   *slog.Logger
 	memos    failures.Memos                // the store's expiring records, which hold the sessions and the personal tokens
 	provider atomic.Pointer[oidc.Provider] // nil until the OpenID provider has answered once
 

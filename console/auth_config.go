@@ -73,8 +73,7 @@ type Access struct {
 	// "local".
 	Local string
 
-	// AllLocalUsers makes every user of this machine an admin, if nobody has to sign in. Only Linux tells users apart, so
-	// other systems always admit them all.
+	// AllLocalUsers makes every user of this machine an admin, if nobody has to sign in.
 	AllLocalUsers bool
 }
 

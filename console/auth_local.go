@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"os/user"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,14 +40,13 @@ func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 		return nil, httpErrorf(http.StatusForbidden, "this console has no login, so it only answers on localhost: configure tokens, OpenID Connect or a proxy")
 	}
 	admin := &principal{Name: cmp.Or(a.Local, "local"), Via: viaMachine, Permissions: []Permission{{Role: Admin}}}
-	if a.AllLocalUsers || runtime.GOOS != "linux" {
+	if a.AllLocalUsers || a.provesOwner(r) {
 		return admin, nil
 	}
 	// Every user can connect to localhost, and would so get past the file modes of the store and of the configuration.
 	uid, err := peeruser.Of(r)
 	if err != nil {
-		return nil, notAdmitted("this console has no login, and cannot tell which user you are (%v). "+
-			"Its owner can set up a sign-in, or start it with --all-local-users", err)
+		return nil, a.refuseUnnamedUser(r)
 	}
 	if uid == a.local.owner {
 		return admin, nil

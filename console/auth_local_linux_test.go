@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 // clientOfOrdinaryUser returns a client whose sockets belong to the test's user, or to nobody if that is root.
@@ -64,7 +66,7 @@ func TestWithoutALoginOnlyTheOwnerRootAndTheGroupAreAdmitted(t *testing.T) {
 		requests["root"] = request{http.DefaultClient, localUsers{owner: uid}, false, "you are root"}
 	}
 	for name, c := range requests {
-		auth := &authenticator{Access: Access{Local: "anna", AllLocalUsers: c.all}, local: c.users}
+		auth := &authenticator{Access: Access{Local: "anna", AllLocalUsers: c.all}, local: c.users, ownerKey: ownerkey.New(t.TempDir())}
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if p, err := auth.authenticate(r); err != nil {
 				http.Error(w, err.Error(), httpErrorOf(err).status)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/apirevision"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/operations/failed"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
@@ -34,8 +35,14 @@ type Config struct {
 	TraceURL TraceURL
 
 	// Access says who may use it. If it names no way to sign in, the console only answers requests from this machine.
-	// On Linux they must also come from the user who runs it, from root, or from a member of the group holdfast.
+	// They must also come from the user who runs it or, on Linux, from root or a member of the group holdfast.
+	//
+	// Other systems, and WSL, cannot tell who connects. At the first request, the console then puts a key into a file in
+	// its user's state folder, and gives Logger a link that signs one browser in. holdfast login prints another.
 	Access Access
+
+	// OwnerKey is that key. Leave it nil: only holdfast serve sets it, to keep one key when it replaces its console.
+	OwnerKey *ownerkey.Key
 
 	// Brokers let the console read and resume held messages. Their numbers, like backlogs and consumers, come from the
 	// records of holdfast serve.
@@ -150,7 +157,8 @@ func handlerOf(config Config, table []route) (http.Handler, error) {
 	if config.Look == nil {
 		config.Look = func() Look { return Look{} }
 	}
-	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
+	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos, logger: config.Logger}}
+	c.auth.ownerKey = cmp.Or(config.OwnerKey, ownerkey.New(ownerkey.Folder(os.Getenv)))
 	c.auth.local = localUsers{owner: os.Geteuid(), group: localGroup}
 	// Access.Check has already found that there are no errors.
 	c.teams = c.Access.indexTeams(&configErrors{})

@@ -14,6 +14,8 @@ type permissionsPage struct {
 	You      *principal        `json:"you"`
 	Actions  []routePermission `json:"actions"`
 	Sessions []sessionInfo     `json:"sessions,omitempty"`
+
+	Temporary bool `json:"temporary,omitempty"` // this is holdfast console, which is not worth a saved login
 }
 
 // routePermission says for which queues the user may use a route.
@@ -44,6 +46,7 @@ type sessionInfo struct {
 
 func showPermissions(rc *requestContext) (page permissionsPage, err error) {
 	page.You = rc.user
+	page.Temporary = rc.isTemporary()
 	for _, r := range routes() {
 		isDownloadOrStream := r.result == rawResponseType
 		if r.role >= Reader && r.servesAPI && !isDownloadOrStream {

@@ -454,8 +454,9 @@ func (rc *requestContext) respondWithError(err error) {
 		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", failure.cause)
 	}
 	page := "problem"
-	rc.w.Header().Del("Content-Disposition")                                         // a download that has failed must not be saved as a file
-	if failure.status == http.StatusUnauthorized || rc.r.Pattern == "GET /sign-in" { // a token works while the provider is down
+	rc.w.Header().Del("Content-Disposition")                                   // a download that has failed must not be saved as a file
+	providerHasFailed := rc.r.Pattern == "GET /sign-in" && rc.Access.Guarded() // a token works while the provider is down
+	if failure.status == http.StatusUnauthorized || providerHasFailed {
 		page = "sign-in"
 	}
 	if failure.status == http.StatusUnauthorized {

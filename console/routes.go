@@ -52,8 +52,10 @@ const apiPrefix = "api/v1/"
 func (r route) apiPath() string { return apiPrefix + cmp.Or(r.path, "overview") }
 
 // isOpenToAllLocalUsers reports whether a console without a login runs the route for a user whom it does not admit.
-// Their consumers ask whether they are paused.
-func (r route) isOpenToAllLocalUsers() bool { return r.takesReport }
+// Their consumers ask whether they are paused. And the owner's browser is such a user until it has followed its link.
+func (r route) isOpenToAllLocalUsers() bool {
+	return r.takesReport || r.role == anyone && r.method == http.MethodGet
+}
 
 // autoRefreshes reports whether the browser keeps the page up to date. Forms stay as they are.
 func (r route) autoRefreshes() bool { return r.page != "" && r.servesAPI && r.method == http.MethodGet }
@@ -196,7 +198,7 @@ func siteRoutes() []route {
 		newRoute("GET /events", Reader, streamChanges, "Server-sent events that say when something has changed"),
 		newRoute("GET /openapi.json", signedIn, describeAPI, "This API as an OpenAPI document").onlyAPI(),
 		newRoute("POST /sign-in", anyone, signIn, "Sign in with a token", "token", "back").onlyHTML(),
-		newRoute("GET /sign-in", anyone, beginOIDC, "Sign in with OpenID Connect", "back").onlyHTML(),
+		newRoute("GET /sign-in", anyone, beginSignIn, "Sign in with OpenID Connect, or with the link of a console without a login", "back", "once").onlyHTML(),
 		newRoute("GET /signed-in", anyone, finishOIDC, "Where the OpenID provider sends people back").onlyHTML(),
 		newRoute("POST /sign-out", anyone, signOut, "End your session").onlyHTML(),
 		newRoute("GET /assets/{file}", anyone, serveAsset, "The style sheet, the script and the icon").onlyHTML(),

@@ -7,17 +7,20 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// Console returns the site's web console. localUser is the name in the audit log if nobody has to sign in.
-func (s *Site) Console(ctx context.Context, localUser string) (_ http.Handler, err error) {
+// Console returns the site's web console. If nobody has to sign in, localUser is the name in the audit log, and key
+// proves that user where the system cannot.
+func (s *Site) Console(ctx context.Context, localUser string, key *ownerkey.Key) (_ http.Handler, err error) {
 	svc := s.Service
 	c := svc.Config.Console
 	c.Store = svc.store
 	c.PollQueues = s.pollQueues
 	c.Logger = s.logger
 	c.Access.Local = localUser
+	c.OwnerKey = key
 	if t := svc.Config.temporary; t != nil { // its database has no outbox
 		c.Logger = t.Logger
 	} else if c.Outbox, err = svc.openOutbox(ctx); err != nil {

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,28 @@ import (
 
 // ErrNotFound means that no process in this network namespace has the other end of the connection open.
 var ErrNotFound = errors.New("no process of this machine has the connection open")
+
+var errUnsupported = errors.New("this system does not tell who has opened a connection")
+
+// isSupported is false on WSL too. A connection from Windows has no socket there, or one of the process that relays it.
+var isSupported = sync.OnceValue(func() bool {
+	release, _ := os.ReadFile("/proc/sys/kernel/osrelease") // without it, the lookups show whether they work
+	return runtime.GOOS == "linux" && !isWSL(string(release))
+})
+
+func isWSL(kernelRelease string) bool {
+	return strings.Contains(strings.ToLower(kernelRelease), "microsoft")
+}
+
+// Works reports whether the system names the users of sockets. It asks about a listener of this process.
+func Works(listener netip.AddrPort) bool {
+	nobody := netip.IPv6Unspecified()
+	if listener.Addr().Is4() {
+		nobody = netip.IPv4Unspecified()
+	}
+	_, err := lookUp(listener.String(), netip.AddrPortFrom(nobody, 0).String())
+	return err == nil
+}
 
 type lookupKey struct{}
 
@@ -49,6 +72,9 @@ const tries = 3
 
 // lookUp finds the client's socket in /proc. Netlink would be faster, but a hardened service may not use it.
 func lookUp(clientAddress, serverAddress string) (uid int, err error) {
+	if !isSupported() {
+		return 0, errUnsupported
+	}
 	client, clientErr := netip.ParseAddrPort(clientAddress)
 	server, serverErr := netip.ParseAddrPort(serverAddress)
 	if err := errors.Join(clientErr, serverErr); err != nil {

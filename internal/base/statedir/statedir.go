@@ -36,13 +36,29 @@ func Create(chosen string) (string, error) {
 }
 
 func defaults() []string {
-	if named := cmp.Or(os.Getenv("XDG_STATE_HOME"), os.Getenv("LOCALAPPDATA")); filepath.IsAbs(named) {
-		return []string{filepath.Join(named, "holdfast")}
-	}
-	if home := os.Getenv("HOME"); filepath.IsAbs(home) {
-		return []string{filepath.Join(home, ".local", "state", "holdfast"), fallback}
+	ofUser := OfUser(os.Getenv)
+	switch {
+	case filepath.IsAbs(named(os.Getenv)):
+		return []string{ofUser}
+	case ofUser != "":
+		return []string{ofUser, fallback}
 	}
 	return []string{fallback}
+}
+
+func named(getenv func(string) string) string {
+	return cmp.Or(getenv("XDG_STATE_HOME"), getenv("LOCALAPPDATA"))
+}
+
+// OfUser returns the user's state folder, which may not exist yet, or "" if the user has no home.
+func OfUser(getenv func(string) string) string {
+	if folder := named(getenv); filepath.IsAbs(folder) {
+		return filepath.Join(folder, "holdfast")
+	}
+	if home := getenv("HOME"); filepath.IsAbs(home) {
+		return filepath.Join(home, ".local", "state", "holdfast")
+	}
+	return ""
 }
 
 // mkdirSynced is [os.MkdirAll] for folders that must survive a power cut.

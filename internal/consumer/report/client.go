@@ -11,8 +11,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"unicode"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 // ErrUnknownToken is the answer to a wrong or missing token.
@@ -47,7 +50,8 @@ func NewClient(address, token string) (*Client, error) {
 	}
 	u.RawQuery = ""
 	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{url: u.JoinPath(Path).String(), broker: brokerName, token: token, http: &http.Client{CheckRedirect: noRedirects}}, nil
+	client := &http.Client{CheckRedirect: noRedirects, Transport: ownerkey.Transport{Folder: ownerkey.Folder(os.Getenv)}}
+	return &Client{url: u.JoinPath(Path).String(), broker: brokerName, token: token, http: client}, nil
 }
 
 // Post sends one report.

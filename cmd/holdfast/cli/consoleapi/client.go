@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 // IsURL reports whether the address of a failure store, as in --store, names a console and not a database.
@@ -47,11 +48,16 @@ func isPlainWebAddress(u *url.URL) bool {
 type Client struct {
 	URL   string // from [ParseURL]
 	Token string // empty for a console without a login
+
+	// Owner proves the user to their own console without a login, where the system cannot name them.
+	Owner ownerkey.Transport
 }
 
 // httpClient follows no redirect, which could lead a request with its token to another host or to plain HTTP. It has no
 // time limit, because a search may take minutes.
-var httpClient = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+func (c *Client) httpClient() *http.Client {
+	return &http.Client{Transport: c.Owner, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
 
 // Get reads the answer of a route, such as "plans/42", into result.
 func (c *Client) Get(ctx context.Context, route string, params url.Values, result any) error {
@@ -96,7 +102,7 @@ func (c *Client) send(ctx context.Context, method, route string, params url.Valu
 	if err != nil {
 		return nil, err
 	}
-	response, err := httpClient.Do(request)
+	response, err := c.httpClient().Do(request)
 	// Unwrap a url.Error, because it quotes the URL, and a filter in the query may contain a customer's data.
 	if urlErr, ok := errors.AsType[*url.Error](err); ok {
 		return nil, c.noAnswerError(ctx, method, urlErr.Err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 // TokenVariable names the environment variable whose token overrides the saved one.
@@ -110,5 +111,5 @@ func Open(rawURL string, getenv func(string) string) (*Client, error) {
 		token = logins.Tokens[consoleURL]
 	}
 	token, err = CleanToken(token)
-	return &Client{URL: consoleURL, Token: token}, err
+	return &Client{URL: consoleURL, Token: token, Owner: ownerkey.Transport{Folder: ownerkey.Folder(getenv)}}, err
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 	"syscall"
 	"time"
@@ -24,9 +25,10 @@ const (
 
 // Server is a running HTTP server for health, metrics or the console.
 type Server struct {
-	server *http.Server
-	ended  chan struct{}
-	URL    string
+	server  *http.Server
+	ended   chan struct{}
+	URL     string
+	Address netip.AddrPort
 }
 
 // StartHealth serves handler on addr. If addr is empty, it returns a nil Server.
@@ -70,6 +72,7 @@ func StartServer(flag, what, addr string, handler http.Handler, logger *slog.Log
 	s := &Server{
 		server: &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, ConnContext: peeruser.ConnContext},
 		ended:  make(chan struct{}), URL: "http://" + listener.Addr().String() + "/",
+		Address: listener.Addr().(*net.TCPAddr).AddrPort(),
 	}
 	logger.Info("holdfast: serving "+what, "address", listener.Addr().String())
 	go func() {

@@ -41,7 +41,7 @@ func (f *ConfigFlags) AddFile(cmd *cobra.Command) {
 
 // AddAllLocalUsers registers --all-local-users, for a command that shows the console.
 func (f *ConfigFlags) AddAllLocalUsers(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.allLocalUsers, "all-local-users", false, "without a sign-in, admit every user of this machine to the console; by default, Linux admits you, root and the group holdfast")
+	cmd.Flags().BoolVar(&f.allLocalUsers, "all-local-users", false, "without a sign-in, admit every user of this machine to the console; by default it admits you, and on Linux also root and the group holdfast")
 }
 
 // IsSet reports whether a flag or a variable asks for a failure store.

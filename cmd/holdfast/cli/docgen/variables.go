@@ -40,7 +40,7 @@ var meanings = map[string]string{
 	"NO_COLOR":                 "turns colours off. Colours and progress appear only on terminals",
 	"XDG_CONFIG_HOME":          "the folder under which logins are saved",
 	"APPDATA":                  "used if `XDG_CONFIG_HOME` is not set",
-	"XDG_STATE_HOME":           "the folder under which [the originals of edited messages](../fix/replay.md) are saved",
+	"XDG_STATE_HOME":           "the folder under which [the originals of edited messages](../fix/replay.md) and [the key of a local console](../run/access.md#local-users) are saved",
 	"LOCALAPPDATA":             "used if `XDG_STATE_HOME` is not set",
 	"HOME":                     "its `.config` and `.local/state` are the defaults of `XDG_CONFIG_HOME` and `XDG_STATE_HOME`",
 	"GOGC":                     "as for any Go program. Without it, `consume` chooses a value",

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/render"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 // answerTimeout limits how long a console may take to identify the user, or to revoke a token.
@@ -30,6 +31,8 @@ func NewLogin(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Login asks for a personal token from the console at URL, or reads it from stdin, and saves it. The commands for\n" +
 			"stored messages and plans then go through that console, with your name and your roles.\n" +
 			"Without URL, it shows who you are.\n\n" +
+			"Your own console without a sign-in needs no token. Where it cannot tell who connects, as on macOS, Windows\n" +
+			"and WSL, login prints a link that signs a browser in once.\n\n" +
 			"The URL needs https, except on localhost, and must not redirect. The token is saved unencrypted, in\n" +
 			"holdfast/logins.json under $XDG_CONFIG_HOME, %APPDATA% or ~/.config.",
 		Example: "  holdfast login https://ops.example.com/holdfast\n  holdfast login https://ops.example.com/holdfast < token.txt\n  holdfast login",
@@ -63,7 +66,7 @@ func logIn(ctx context.Context, r *cmdutil.Runtime, rawURL string) error {
 	if logins.Path == "" {
 		return cmdutil.Usagef("there is no folder for your token: set HOME, or use HOLDFAST_STORE and %s instead of a login", consoleapi.TokenVariable)
 	}
-	c := &consoleapi.Client{URL: consoleURL}
+	c := &consoleapi.Client{URL: consoleURL, Owner: ownerkey.Transport{Folder: ownerkey.Folder(r.Getenv)}}
 	// Ask without a token first. The console may need none, and a server that is no console must not get one.
 	who, err := identify(ctx, c)
 	if consoleapi.IsSignedOut(err) {
@@ -75,6 +78,9 @@ func logIn(ctx context.Context, r *cmdutil.Runtime, rawURL string) error {
 		return cmdutil.WithExitCode("the console does not accept this token: create one at "+consoleURL+"/tokens", cmdutil.ExitUnreachable)
 	} else if err != nil {
 		return err
+	}
+	if who.SignInURL != "" && who.isTemporary { // the user wants the link, and later commands would find this console gone
+		return who.print(r)
 	}
 	logins.Current = consoleURL
 	logins.Tokens[consoleURL] = c.Token
@@ -178,6 +184,9 @@ type identity struct {
 	Name      string    `json:"name"`
 	Roles     []string  `json:"roles"`
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
+	SignInURL string    `json:"sign_in_url,omitempty"` // for the owner of a console that cannot tell who connects
+
+	isTemporary bool
 }
 
 // identify asks the console for the name and roles of the client's user, and for when the token expires.
@@ -190,20 +199,27 @@ func identify(ctx context.Context, c *consoleapi.Client) (identity, error) {
 	}
 	var answer struct {
 		You struct {
-			Name        string
+			Name, Via   string
 			Permissions []permission
 		}
+		Temporary bool
 	}
 	err = c.Get(ctx, "permissions", nil, &answer)
 	if err == nil && answer.You.Name == "" {
 		err = cmdutil.Usagef("%s is not a Holdfast console", c.URL)
 	}
-	who := identity{Type: "login", URL: c.URL, Name: answer.You.Name, Roles: []string{}, ExpiresAt: token.ExpiresAt}
+	who := identity{Type: "login", URL: c.URL, Name: answer.You.Name, Roles: []string{}, ExpiresAt: token.ExpiresAt, isTemporary: answer.Temporary}
 	for _, p := range answer.You.Permissions {
 		who.Roles = append(who.Roles, p.String())
 	}
+	if answer.You.Via == viaMachine { // a console with a login may have the port of an earlier one, which has left its key
+		who.SignInURL = c.Owner.Link(c.URL)
+	}
 	return who, err
 }
+
+// viaMachine is how a console without a login says that it knows a user.
+const viaMachine = "this machine"
 
 type permission struct {
 	Role   string
@@ -222,6 +238,9 @@ func (who identity) print(r *cmdutil.Runtime) error {
 	text := fmt.Sprintf("You are %s on %s%s.", who.Name, who.URL, render.UnlessZero(": ", strings.Join(who.Roles, "; ")))
 	if !who.ExpiresAt.IsZero() {
 		text += " Your token expires at " + render.Timestamp(who.ExpiresAt) + "."
+	}
+	if who.SignInURL != "" {
+		text += " This link signs a browser in once: " + who.SignInURL
 	}
 	return printResult(r, who, text)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/daemon"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 const defaultConsoleAddress = "127.0.0.1:9470"
@@ -44,7 +45,8 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 			"has no trial on a queue in which browsing counts as a delivery.\n\n" +
 			"Without a name it finds the queues itself. On RabbitMQ it asks the management API.\n" +
 			"On RocketMQ, name each queue, or its dead-letter queue.\n\n" +
-			"On Linux, it admits only you, root and the group holdfast, unless you pass --all-local-users.\n" +
+			"It admits only you, and on Linux also root and the group holdfast, unless you pass --all-local-users.\n" +
+			"On macOS, Windows and WSL, its link signs a browser in once, and holdfast login URL prints another.\n" +
 			"On any address but localhost, it needs a way to sign in, as serve does: see docs/run/access.md.",
 		Example: "  holdfast console\n  holdfast console orders invoices.dlq\n  holdfast console --print-config > serve.yaml",
 		Args: func(_ *cobra.Command, names []string) error {
@@ -127,7 +129,9 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, folder string) (*app.StoreServic
 
 // serve runs the site and its web console until ctx ends.
 func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, site *app.Site, logger *slog.Logger) error {
-	pages, err := site.Console(ctx, r.LocalUserName())
+	key := ownerkey.New(ownerkey.Folder(r.Getenv))
+	defer key.Withdraw()
+	pages, err := site.Console(ctx, r.LocalUserName(), key)
 	if err != nil {
 		return err
 	}
@@ -141,8 +145,21 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, site *app.
 	defer web.Stop()
 	r.Notef("found %s for failed messages; all messages stay where they are. Open this address, and press Ctrl-C when you are done:",
 		textfmt.Amount(int64(len(site.Copy().Status().Queues)), "queue"))
-	if err := printTextOrJSON(r, "url", web.URL); err != nil {
+	if err := printAddress(r, web.URL, ownerLink(key, &site.Service.Config.Console.Access, web, logger)); err != nil {
 		return err
 	}
 	return site.Run(ctx)
+}
+
+// printAddress prints what to open in a browser. link is empty if the console's URL will do.
+func printAddress(r *cmdutil.Runtime, url, link string) error {
+	switch {
+	case link == "":
+		return printTextOrJSON(r, "url", url)
+	case r.JSON():
+		return r.EmitJSON(map[string]string{"type": "console", "url": url, "sign_in_url": link})
+	}
+	_, err := fmt.Fprintln(r.Stdout, link)
+	r.Notef("%s", anotherLinkHint(url))
+	return err
 }

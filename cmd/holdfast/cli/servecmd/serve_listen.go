@@ -3,6 +3,7 @@ package servecmd
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -12,35 +13,53 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/daemon"
 	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/internal/base/peeruser"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 )
 
 // consoleOff is the value of --console that turns the web console off.
 const consoleOff = "off"
 
 // listen serves the endpoints on --listen. If --console gives an address, it serves the console's pages there.
-// Otherwise the endpoints must include them. pages is nil if there is no console, and consoleURL is then empty.
-func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) (stop func(), consoleURL string, err error) {
+// Otherwise the endpoints must include them. pages is nil if there is no console, and so is the console's server then.
+func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) (stop func(), consoleServer *daemon.Server, err error) {
 	mainServer, err := daemon.StartServer("--listen", "/health and /metrics", f.address, endpoints, logger)
 	if err != nil {
-		return mainServer.Stop, "", classifyListenError(err)
+		return mainServer.Stop, nil, classifyListenError(err)
 	}
 	if pages == nil {
-		return mainServer.Stop, "", nil
+		return mainServer.Stop, nil, nil
 	}
 	if f.console == "" {
-		logger.Info("holdfast: open the console in your browser", "url", mainServer.URL)
-		return mainServer.Stop, withHostName(mainServer.URL), nil
+		return mainServer.Stop, mainServer, nil
 	}
-	consoleServer, err := daemon.StartServer("--console", "the console", f.console, pages, logger)
+	consoleServer, err = daemon.StartServer("--console", "the console", f.console, pages, logger)
 	if err != nil {
 		mainServer.Stop()
-		return nil, "", classifyListenError(err)
+		return nil, nil, classifyListenError(err)
 	}
 	return func() {
 		consoleServer.Stop()
 		mainServer.Stop()
-	}, withHostName(consoleServer.URL), nil
+	}, consoleServer, nil
+}
+
+// ownerLink returns a link that signs a browser in, and publishes the key, if the console needs that to know its owner.
+// Otherwise it returns "".
+func ownerLink(key *ownerkey.Key, access *console.Access, web *daemon.Server, logger *slog.Logger) string {
+	if access.Guarded() || access.AllLocalUsers || peeruser.Works(web.Address) {
+		return ""
+	}
+	if _, err := key.Publish(web.Address); err != nil {
+		logger.Warn("holdfast: the console will refuse your commands, and can give no second link, because its key cannot be saved", "error", err)
+	}
+	return key.Link(web.URL)
+}
+
+func anotherLinkHint(consoleURL string) string {
+	return fmt.Sprintf("the link signs one browser in, within %.0f minutes. For another, run: holdfast login %s",
+		ownerkey.LinkLifetime.Minutes(), strings.TrimSuffix(consoleURL, "/"))
 }
 
 // classifyListenError turns an error that can never go away, such as a bad address or a missing permission, into a

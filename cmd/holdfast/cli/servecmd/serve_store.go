@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/daemon"
+	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
@@ -31,6 +33,7 @@ type storeServer struct {
 	logger  *slog.Logger
 	metrics *daemon.Metrics
 
+	ownerKey     *ownerkey.Key
 	consoleURL   string
 	current      atomic.Pointer[servedSite]
 	reloadFailed atomic.Bool // the file has changed, and its last version cannot be used
@@ -53,7 +56,8 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 		return err
 	}
 	defer metrics.Shutdown()
-	s := &storeServer{flags: f, runtime: r, logger: logger, metrics: metrics}
+	s := &storeServer{flags: f, runtime: r, logger: logger, metrics: metrics, ownerKey: ownerkey.New(ownerkey.Folder(r.Getenv))}
+	defer s.ownerKey.Withdraw()
 	_ = service.Config.FindVirtualHosts(ctx, firstListTimeout) // the site reports the error, and tries again
 	first, err := s.open(ctx, service, nil)
 	if err != nil {
@@ -76,13 +80,26 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, service
 		pages = http.HandlerFunc(s.servePage)
 	}
 	endpoints := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { s.current.Load().endpoints.ServeHTTP(w, req) })
-	stop, consoleURL, err := f.listen(endpoints, pages, logger)
+	stop, consoleServer, err := f.listen(endpoints, pages, logger)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	s.consoleURL = consoleURL
+	if consoleServer != nil {
+		s.consoleURL = withHostName(consoleServer.URL)
+		s.announceConsole(consoleServer, &service.Config.Console.Access)
+	}
 	return s.run(ctx, settings.NewWatcher(service.Files))
+}
+
+func (s *storeServer) announceConsole(web *daemon.Server, access *console.Access) {
+	const open = "holdfast: open the console in your browser"
+	if link := ownerLink(s.ownerKey, access, web, s.logger); link != "" {
+		s.logger.Info(open, "url", link)
+		s.logger.Info("holdfast: " + anotherLinkHint(web.URL))
+	} else if s.flags.console == "" { // the line about a server of its own has its address already
+		s.logger.Info(open, "url", web.URL)
+	}
 }
 
 // open builds the site for service, and does not run it yet. previous is nil for the first site.
@@ -100,7 +117,7 @@ func (s *storeServer) open(ctx context.Context, service *app.StoreService, previ
 	}
 	served := &servedSite{Site: site, endpoints: site.Handler(s.metrics.Endpoint)}
 	if s.flags.console != consoleOff {
-		if served.pages, err = site.Console(ctx, s.runtime.LocalUserName()); err != nil {
+		if served.pages, err = site.Console(ctx, s.runtime.LocalUserName(), s.ownerKey); err != nil {
 			return nil, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -44,7 +45,8 @@ type ID struct {
 }
 
 // Of returns the id that m has from its producer, the id of the replay that has brought it,
-// and its queue and type. The routing key stands in for a missing type, as in [holdfast.Route].
+// and its queue and type. The routing key stands in for a missing type, as in [holdfast.Route], and the
+// exchange if there is no key either. For a consumer of several Kafka topics, the type includes the topic.
 // Without a message id, it takes the id of Watermill, Celery, dramatiq, Laravel,
 // NServiceBus, Rebus or CloudEvents, or else the one that SQS, Pub/Sub or Kafka has assigned.
 // If the producer sends no message ids, build one from the body and the event's type:
@@ -58,13 +60,31 @@ func Of(m *holdfast.Message) ID {
 	return ID{Message: messageID(m), Replay: replayOf(m), Queue: m.Origin.Queue, Type: typeOf(m)}
 }
 
-// typeOf returns the type of m, or else its routing key. It ignores the key of a message that was sent straight to its
-// queue, because that key only repeats the queue's name.
+// typeOf returns what tells m from other messages of its queue that have its id. That is its type, or else its routing
+// key. The key of a message that was sent straight to its queue only repeats the queue's name, and does not count.
+//
+// The exchange is the last resort, because a true duplicate can come through another one, as after a delay queue of the
+// service's own. A record's key on Kafka is often an order's number, which a payment shares with its refund. So a consumer
+// of several topics adds the topic.
 func typeOf(m *holdfast.Message) string {
-	if m.Type != "" || m.Origin.Key == m.Origin.Queue {
-		return m.Type
+	from, messageType := m.Origin, m.Type
+	if messageType == "" && from.Key != from.Queue {
+		messageType = from.Key
 	}
-	return m.Origin.Key
+	isKafkaRecord := dlqformat.IsKafkaRecord(m.Headers)
+	topics, _, _ := strings.Cut(from.Queue, "/")
+	hasSeveralTopics := topics == "*" || queuename.IsSeveralTopics(topics)
+	wasDeadLettered := m.Headers["x-death"] != nil
+	isOwnExchange := strings.Contains(from.Exchange, ".replay.") // through which Holdfast sends straight to a RabbitMQ queue
+	switch {
+	case isKafkaRecord && hasSeveralTopics && from.Exchange != "":
+		return store.TypeInTopic(from.Exchange, messageType)
+	case messageType != "", from.Key != "":
+		return messageType
+	case isKafkaRecord, strings.HasPrefix(from.Queue, from.Exchange+"/"), wasDeadLettered, isOwnExchange: // it says nothing about the message
+		return ""
+	}
+	return from.Exchange
 }
 
 // newRecord returns the record of a message. An id that the handler has built without [Of] has neither queue nor type.

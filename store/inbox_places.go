@@ -4,6 +4,7 @@ package store
 // duplicate. Otherwise each must run. The inbox cannot tell which, so a person declares it.
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -32,8 +33,40 @@ func (p InboxPlace) Storable() InboxPlace {
 
 // Matches reports whether p and other are equal in each part that both know.
 func (p InboxPlace) Matches(other InboxPlace) bool {
-	matches := func(a, b string) bool { return a == b || a == "" || b == "" }
-	return matches(p.Queue, other.Queue) && matches(p.Type, other.Type)
+	a, b := p.Against(other)
+	return a == b
+}
+
+// Against returns p and other as they are compared, and as a [Work] names them. A part that only one knows is taken to be
+// equal. Topics ([TypeInTopic]) count only if the types are equal without them, and then take the place of the types. So one
+// declaration for two topics settles all their keys. The SQL routine compare_places has the same rule.
+func (p InboxPlace) Against(other InboxPlace) (a, b InboxPlace) {
+	topicA, typeA := cutTopic(p.Type)
+	topicB, typeB := cutTopic(other.Type)
+	a = InboxPlace{Queue: cmp.Or(p.Queue, other.Queue), Type: cmp.Or(typeA, typeB)}
+	b = InboxPlace{Queue: cmp.Or(other.Queue, p.Queue), Type: cmp.Or(typeB, typeA)}
+	if a.Type == b.Type && topicA != "" && topicB != "" && topicA != topicB {
+		a.Type, b.Type = topicA, topicB
+	}
+	return a, b
+}
+
+const topicPrefix = "topic="
+
+// TypeInTopic returns the type of a place that also has a topic: topic=TOPIC;TYPE. It matches the same type without a topic,
+// which earlier records have. topic has no semicolon.
+func TypeInTopic(topic, messageType string) string {
+	withTopic := InboxPlace{Type: topicPrefix + topic + ";" + messageType}
+	return cmp.Or(withTopic.Storable().Type, topicPrefix+topic+";")
+}
+
+func cutTopic(placeType string) (topic, messageType string) {
+	if rest, hasPrefix := strings.CutPrefix(placeType, topicPrefix); hasPrefix {
+		if topic, messageType, found := strings.Cut(rest, ";"); found {
+			return topic, messageType
+		}
+	}
+	return "", placeType
 }
 
 // InboxPlaces is a list of places as the tables have it, and as their SQL reads it: QUEUE:TYPE in hex, with spaces between them.

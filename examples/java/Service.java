@@ -39,11 +39,10 @@ public class Service {
       @RequestBody Order order,
       @RequestHeader("Holdfast-Message-Id") String id,
       @RequestHeader(name = "Holdfast-Queue", defaultValue = "") String queue,
-      @RequestHeader(name = "Holdfast-Type", defaultValue = "") String type,
-      @RequestHeader(name = "Holdfast-Key", defaultValue = "") String key) {
+      @RequestHeader(name = "Holdfast-Inbox-Type", defaultValue = "") String type) {
     String messageId = new String(id.getBytes(ISO_8859_1), UTF_8);
     String once = "SELECT holdfast.once('billing', ?, ?, ?)";
-    if (sql.queryForObject(once, Boolean.class, messageId, queue, type.isEmpty() ? key : type)) {
+    if (sql.queryForObject(once, Boolean.class, messageId, queue, type)) {
       sql.update(
           "INSERT INTO payments (order_id, amount) VALUES (?, ?)", order.id(), order.amount());
       sql.queryForList(

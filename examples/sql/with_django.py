@@ -34,7 +34,7 @@ class Payment(models.Model):
 def order_placed(request: HttpRequest) -> HttpResponse:
     order = json.loads(request.body)
     message_id = request.headers["Holdfast-Message-Id"].encode("latin-1").decode()  # the server has read UTF-8 as Latin-1
-    place = [request.headers.get("Holdfast-Queue"), request.headers.get("Holdfast-Type") or request.headers.get("Holdfast-Key")]
+    place = [request.headers.get("Holdfast-Queue"), request.headers.get("Holdfast-Inbox-Type")]
     with transaction.atomic(), connection.cursor() as sql:
         sql.execute("SELECT holdfast.once('billing', %s, %s, %s)", [message_id, *place])
         if sql.fetchone()[0]:

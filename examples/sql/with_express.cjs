@@ -9,7 +9,7 @@ pool.on("error", console.error).on("connect", (client) => client.on("error", con
 const app = express();
 app.post("/", express.json({ type: () => true }), async (req, res) => {
   const messageId = Buffer.from(req.get("Holdfast-Message-Id"), "latin1"); // the server has read UTF-8 as Latin-1
-  const place = [req.get("Holdfast-Queue"), req.get("Holdfast-Type") ?? req.get("Holdfast-Key")];
+  const place = [req.get("Holdfast-Queue"), req.get("Holdfast-Inbox-Type")];
   const db = await pool.connect(); // pool.query would commit each statement by itself
   try {
     await db.query("BEGIN");

@@ -31,13 +31,12 @@ def order_placed(
     order: dict[str, Any],
     holdfast_message_id: str = Header(),
     holdfast_queue: str = Header(""),
-    holdfast_type: str = Header(""),
-    holdfast_key: str = Header(""),
+    holdfast_inbox_type: str = Header(""),
 ) -> None:
     message_id = holdfast_message_id.encode("latin-1").decode()  # the server has read UTF-8 as Latin-1
     # The connection owns the transaction, so a helper's commit or rollback of the session ends only a savepoint.
     with engine.begin() as db, Session(bind=db, join_transaction_mode="create_savepoint") as session:
-        if db.scalar(select(func.holdfast.once("billing", message_id, holdfast_queue, holdfast_type or holdfast_key))):
+        if db.scalar(select(func.holdfast.once("billing", message_id, holdfast_queue, holdfast_inbox_type))):
             session.add(Payment(order_id=order["id"], amount=order["amount"]))
             session.execute(select(func.holdfast.add("shop", "order.paid", cast(order, JSONB), order["id"])))
             session.commit()  # without this, only the record is stored, and the message is lost

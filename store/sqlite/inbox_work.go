@@ -22,9 +22,7 @@ func (t *Tx) ComparePlaces(ctx context.Context, record store.Handled, p store.In
 	p = p.Storable()
 	var undeclared error
 	for _, earlier := range record.Places() {
-		// A part that only one side knows is taken to be equal.
-		a := store.InboxPlace{Queue: cmp.Or(earlier.Queue, p.Queue), Type: cmp.Or(earlier.Type, p.Type)}
-		b := store.InboxPlace{Queue: cmp.Or(p.Queue, a.Queue), Type: cmp.Or(p.Type, a.Type)}
+		a, b := earlier.Against(p)
 		if a == b {
 			return true, nil
 		}

@@ -24,7 +24,7 @@ func TestVersion2IsRefusedUntilItsOwnerMigrates(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		d := atVersion2(t, m)
 		s := d.open(t, d.newUser(t, "r", "SELECT, INSERT, UPDATE, DELETE, EXECUTE ON *").URL)
-		wantError(t, s.Check(t.Context()), store.ErrSchema, "needs 5: run holdfast migrate")
+		wantError(t, s.Check(t.Context()), store.ErrSchema, "needs 6: run holdfast migrate")
 		wantError(t, s.Migrate(t.Context()), store.ErrRefused, "run holdfast migrate as a user who")
 		must(t, d.store.Migrate(t.Context()))
 		must(t, s.Migrate(t.Context())) // as a program does at each start

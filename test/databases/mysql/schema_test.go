@@ -17,7 +17,7 @@ const countObjectsSQL = `SELECT (SELECT COUNT(*) FROM information_schema.tables 
 func (d *database) expectMigrated(t *testing.T) {
 	t.Helper()
 	must(t, d.store.Check(t.Context()))
-	d.expect(t, countObjectsSQL+", (SELECT COUNT(*) FROM holdfast_leases)", "9\t10\t64")
+	d.expect(t, countObjectsSQL+", (SELECT COUNT(*) FROM holdfast_leases)", "9\t12\t64")
 }
 
 func TestScriptsWorkInTheServersClient(t *testing.T) {

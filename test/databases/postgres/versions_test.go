@@ -75,7 +75,7 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 
 func TestVersion3IsNamed(t *testing.T) {
 	_, s, _ := atVersion(t, 3)
-	wantError(t, s.Check(testContext(t)), store.ErrSchema, "at version 3", "needs 10", "holdfast migrate")
+	wantError(t, s.Check(testContext(t)), store.ErrSchema, "at version 3", "needs 11", "holdfast migrate")
 }
 
 func TestVersionsOfTheUsersOwnGooseAreNotOurs(t *testing.T) {
@@ -93,7 +93,7 @@ func TestEachOlderVersionIsRefusedUntilItsOwnerMigrates(t *testing.T) {
 		p, owner, _ := atVersion(t, version)
 		_, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
 		s := p.openAt(t, as)
-		wantError(t, s.Check(testContext(t)), store.ErrSchema, fmt.Sprint("at version ", version), "needs 10", "holdfast migrate")
+		wantError(t, s.Check(testContext(t)), store.ErrSchema, fmt.Sprint("at version ", version), "needs 11", "holdfast migrate")
 		wantError(t, s.Migrate(testContext(t)), store.ErrRefused, "as the tables' owner: run holdfast migrate")
 		must(t, owner.Migrate(testContext(t)))
 		must(t, s.Migrate(testContext(t))) // as a program does at each start

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/message/typed"
+	"github.com/holdfast-mq/holdfast/store"
 )
 
 // metadataField is a name and value that the service gets in addition to the body, such as an HTTP header or an
@@ -25,7 +26,7 @@ type metadataField struct{ name, value string }
 //
 //   - Try counts the calls within an attempt.
 //   - Lap counts how often the message was held, that is, put off for a long time without spending an attempt.
-//   - Message-Id is the id by which package inbox recognizes a duplicate.
+//   - Message-Id is the id by which package inbox recognizes a duplicate, and Inbox-Type the type that it compares.
 func metadataOf(m *holdfast.Message) []metadataField {
 	all := []metadataField{
 		{"Attempt", strconv.Itoa(m.Attempt)},
@@ -39,6 +40,7 @@ func metadataOf(m *holdfast.Message) []metadataField {
 		{"Key", m.Origin.Key},
 		{"Queue", m.Origin.Queue},
 		{"Type", m.Type},
+		{"Inbox-Type", inboxTypeOf(m)},
 		{"App-Id", m.AppID},
 		{"Ordering-Key", m.OrderingKey},
 	}
@@ -58,6 +60,11 @@ func textMessageID(m *holdfast.Message) string {
 		return id
 	}
 	return ""
+}
+
+// inboxTypeOf returns the type that a service gives to the inbox, or "" if a database could not store that.
+func inboxTypeOf(m *holdfast.Message) string {
+	return store.InboxPlace{Type: inbox.Of(m).Type}.Storable().Type
 }
 
 // isTombstone reports whether m is a Kafka record whose value is null. It repeats kafka.IsTombstone, so that this

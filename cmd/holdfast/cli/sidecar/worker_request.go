@@ -31,6 +31,7 @@ type workerRequest struct {
 	ContentType     string            `json:"content_type,omitempty"`
 	ContentEncoding string            `json:"content_encoding,omitempty"`
 	Type            string            `json:"type,omitempty"`
+	InboxType       string            `json:"inbox_type,omitempty"`
 	AppID           string            `json:"app_id,omitempty"`
 	Timestamp       string            `json:"timestamp,omitempty"`
 	Tombstone       bool              `json:"tombstone,omitempty"`
@@ -46,6 +47,7 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
 		MessageID: textMessageID(m), CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),
+		InboxType: inboxTypeOf(m),
 	}
 	if req.Body == nil {
 		req.Body = []byte{} // nil would become null in JSON

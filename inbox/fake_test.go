@@ -38,6 +38,8 @@ type tx struct {
 	handled map[key]store.Handled
 	marks   map[key]store.Mark
 	asides  int
+
+	savepoint *tx
 }
 
 func (t *fakeStore) begin() *tx {
@@ -85,6 +87,18 @@ func (x *tx) RecordInbox(_ context.Context, h store.Handled) (bool, store.Handle
 
 func (x *tx) ForgetInbox(_ context.Context, consumer, id string) error {
 	delete(x.fakeStore.handled, key{consumer, id})
+	return nil
+}
+
+func (x *tx) Savepoint(context.Context) error {
+	x.savepoint = &tx{handled: maps.Clone(x.fakeStore.handled), marks: maps.Clone(x.fakeStore.marks), asides: len(x.fakeStore.asides)}
+	return nil
+}
+
+func (x *tx) EndSavepoint(_ context.Context, rollBack bool) error {
+	if s := x.savepoint; rollBack {
+		x.fakeStore.handled, x.fakeStore.marks, x.fakeStore.asides = s.handled, s.marks, x.fakeStore.asides[:s.asides]
+	}
 	return nil
 }
 

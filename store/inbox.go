@@ -70,6 +70,13 @@ type InboxTx interface {
 	// SetLaterPlaces replaces [Handled].Later of a record that RecordInbox has returned in this transaction.
 	SetLaterPlaces(ctx context.Context, consumer, id string, later InboxPlaces) error
 
+	// Savepoint sets the inbox's savepoint, of which a transaction has one at a time.
+	Savepoint(ctx context.Context) error
+
+	// EndSavepoint ends that savepoint. With rollBack, it first takes back all writes since, and the transaction can go on
+	// even if one of its statements has failed.
+	EndSavepoint(ctx context.Context, rollBack bool) error
+
 	// HasRecords reports whether the inbox has any record of a consumer.
 	HasRecords(ctx context.Context, consumer string) (bool, error)
 

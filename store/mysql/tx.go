@@ -44,6 +44,22 @@ func (t *Tx) CheckTransaction(ctx context.Context) error {
 	}
 }
 
+// Savepoint implements [store.InboxTx].
+func (t *Tx) Savepoint(ctx context.Context) error {
+	if t.invalid != nil {
+		return t.invalid
+	}
+	return classify("setting a savepoint", t.conn.exec(ctx, `CALL {inbox_savepoint}(FALSE)`))
+}
+
+// EndSavepoint implements [store.InboxTx]. It sends no release, because the next savepoint replaces this one.
+func (t *Tx) EndSavepoint(ctx context.Context, rollBack bool) error {
+	if !rollBack {
+		return nil
+	}
+	return classify("rolling back to a savepoint", t.conn.exec(ctx, `CALL {inbox_savepoint}(TRUE)`))
+}
+
 // inSameTransaction calls fn, and fails if the transaction has ended meanwhile: its savepoint is then gone. It uses
 // none of the store's procedures, because inbox.Batch also works in a database without the store's tables.
 func inSameTransaction(ctx context.Context, tx Execer, fn func() error) error {

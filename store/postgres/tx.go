@@ -28,9 +28,25 @@ var (
 // Unwrap returns the caller's transaction. The inbox recognises two wrappers of one transaction by it.
 func (t *Tx) Unwrap() any { return t.conn.handle() }
 
+// Savepoint implements [store.InboxTx].
+func (t *Tx) Savepoint(ctx context.Context) error {
+	return classify("setting a savepoint", "", t.conn.control(ctx, "SAVEPOINT holdfast_once"))
+}
+
+// EndSavepoint implements [store.InboxTx].
+func (t *Tx) EndSavepoint(ctx context.Context, rollBack bool) error {
+	if rollBack {
+		if err := t.conn.control(ctx, "ROLLBACK TO SAVEPOINT holdfast_once"); err != nil {
+			return classify("rolling back to a savepoint", "", err)
+		}
+	}
+	return classify("releasing a savepoint", "", t.conn.control(ctx, "RELEASE SAVEPOINT holdfast_once"))
+}
+
 // conn abstracts over pgx and database/sql transactions.
 type conn interface {
 	handle() any
+	control(ctx context.Context, statement string) error // for a statement that PostgreSQL refuses outside a transaction
 	exec(ctx context.Context, statement string, args ...any) error
 	queryRow(ctx context.Context, statement string, args ...any) storesql.Row
 }
@@ -38,6 +54,8 @@ type conn interface {
 type pgxTx struct{ tx pgx.Tx }
 
 func (c pgxTx) handle() any { return c.tx }
+
+func (c pgxTx) control(ctx context.Context, statement string) error { return c.exec(ctx, statement) }
 
 func (c pgxTx) exec(ctx context.Context, statement string, args ...any) error {
 	_, err := c.tx.Exec(ctx, statement, c.asParameters(args)...)
@@ -77,6 +95,12 @@ func (c sqlTx) check(ctx context.Context) error {
 	case sqlState(err) == codeNoTransaction:
 		err = storesql.ErrNoTransaction
 	}
+	return err
+}
+
+// control skips check, whose savepoint would fail in a transaction that waits for a rollback.
+func (c sqlTx) control(ctx context.Context, statement string) error {
+	_, err := c.tx.ExecContext(ctx, statement)
 	return err
 }
 

@@ -44,6 +44,26 @@ func (t *Tx) check(ctx context.Context) error {
 	}
 }
 
+// Savepoint implements [store.InboxTx].
+func (t *Tx) Savepoint(ctx context.Context) error {
+	if err := t.check(ctx); err != nil { // outside a transaction, SQLite would begin one
+		return err
+	}
+	_, err := t.conn.ExecContext(ctx, "SAVEPOINT holdfast_once")
+	return classify("setting a savepoint", err)
+}
+
+// EndSavepoint implements [store.InboxTx].
+func (t *Tx) EndSavepoint(ctx context.Context, rollBack bool) error {
+	if rollBack {
+		if _, err := t.conn.ExecContext(ctx, "ROLLBACK TO holdfast_once"); err != nil {
+			return classify("rolling back to a savepoint", err)
+		}
+	}
+	_, err := t.conn.ExecContext(ctx, "RELEASE holdfast_once")
+	return classify("releasing a savepoint", err)
+}
+
 // addSQL inserts any number of outbox rows with two parameters, because the number of parameters is limited. ?1 is a
 // JSON array with an array of values for each entry. ?2 is all payloads, concatenated. Values 13 and 14 are a payload's
 // offset and length in it. The coalesce is needed because SQLite returns NULL for a substr of an empty blob.

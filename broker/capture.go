@@ -46,11 +46,29 @@ const (
 
 	// ReasonOversize: the message's own headers leave no room for a copy in a delay queue or a hold.
 	ReasonOversize Reason = "oversize"
+
+	// ReasonHalfDone: a call failed after its record in the inbox was committed, so its retry was skipped as a duplicate.
+	// The message's work may be complete.
+	ReasonHalfDone Reason = "half_done"
 )
+
+// HalfDoneType is the type of the error with which a message is parked for [ReasonHalfDone].
+const HalfDoneType = "possibly half done"
+
+// InHeader returns the reason as failure headers and metrics have it. A release refuses the headers of a reason that it
+// does not know, and installed alerts would miss it. So ReasonHalfDone is written as ReasonVerdict, and is recognised by the
+// error's type when it is read.
+func (r Reason) InHeader() Reason {
+	if r == ReasonHalfDone {
+		return ReasonVerdict
+	}
+	return r
+}
 
 // A new reason also needs an alias in the root package, an alert and a line in the docs.
 var reasons = []Reason{
 	ReasonVerdict, ReasonExhausted, ReasonLapsExhausted, ReasonMalformed, ReasonNoncanonicalRoute, ReasonCrashLoop, ReasonOversize,
+	ReasonHalfDone,
 }
 
 // Reasons returns all reasons.
@@ -103,6 +121,7 @@ const (
 	HeaderRefusedSince  = HeaderPrefix + "refused-since"
 	HeaderExhausted     = HeaderPrefix + "exhausted"
 	HeaderRecorded      = HeaderPrefix + "recorded"
+	headerUnpublished   = HeaderPrefix + "unpublished"
 
 	// HeaderRunAgain is set by a person, in an edit, to repeat the work of a message that is parked as possibly half
 	// done: see [Capture].Recorded. It lacks HeaderPrefix, because an edit cannot set such headers.
@@ -247,6 +266,10 @@ type Capture struct {
 	// finds only duplicates then parks the message as possibly half done. If [HeaderRunAgain] has this number, the inbox
 	// calls the message new instead. Recorded survives a replay.
 	Recorded int
+
+	// Unpublished says that this call has failed to publish a message. A later call that publishes has then done what was
+	// missing, although it finds only duplicates. Unpublished survives a replay too.
+	Unpublished bool
 }
 
 // What a parked message says about its consumer's brake.
@@ -310,7 +333,7 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	count(HeaderAttempt, int64(c.Attempt), 1)
 	count(HeaderLap, int64(c.Lap), 0)
 	count(HeaderCrashes, int64(c.Crashes), 0)
-	text(HeaderReason, string(c.Reason), maxID)
+	text(HeaderReason, string(c.Reason.InHeader()), maxID)
 	errorText(HeaderError, c.Error)
 	if c.Failures != 1 || c.FirstError != c.Error { // after a single failure, a reader takes Error for it
 		errorText(HeaderFirstError, c.FirstError)
@@ -339,6 +362,9 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	}
 	if c.Recorded > 0 { // as text, so that an older release passes it on in a form that every library can read
 		set(HeaderRecorded, strconv.Itoa(c.Recorded))
+	}
+	if c.Unpublished {
+		set(headerUnpublished, flagValue)
 	}
 }
 
@@ -402,6 +428,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		RefusedSince:  readOptionalTime(get, HeaderRefusedSince),
 		Exhausted:     readFlag(get, HeaderExhausted),
 		Recorded:      readOptionalCount(get, HeaderRecorded),
+		Unpublished:   readFlag(get, headerUnpublished),
 		Type:          CutText(r.text(HeaderType, math.MaxInt), maxName),
 		Host:          CutText(r.text(HeaderHost, math.MaxInt), maxName),
 		Release:       CutText(r.text(HeaderRelease, math.MaxInt), maxName),
@@ -415,6 +442,9 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 	}
 	if c.FirstError == "" && c.Failures == 1 {
 		c.FirstError = c.Error
+	}
+	if c.Reason == ReasonVerdict && c.Type == HalfDoneType {
+		c.Reason = ReasonHalfDone
 	}
 	switch {
 	case r.err != nil:

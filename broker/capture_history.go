@@ -27,7 +27,7 @@ func (c *Capture) History(origin Origin) *Capture {
 		ID: c.ID, Attempt: 1, Origin: origin, Token: c.Token, Trace: c.Trace,
 		Error: c.Error, ErrorSHA256: c.ErrorSHA256, Cause: c.Cause, Type: c.Type, Host: c.Host, Release: c.Release,
 		FirstError: c.FirstError, Failures: c.Failures, FirstFailedAt: c.FirstFailedAt, FailedAt: c.FailedAt,
-		Recorded: c.Recorded,
+		Recorded: c.Recorded, Unpublished: c.Unpublished,
 	}
 	if now := time.Now(); h.FirstFailedAt.After(now.Add(maxWait)) { // over a day in the future
 		h.FirstFailedAt = now

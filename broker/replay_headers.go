@@ -18,6 +18,7 @@ var captureFields = func() map[string]bool {
 		ID: "x", Attempt: 2, Lap: 1, Crashes: 1, Reason: ReasonVerdict, Error: "x", ErrorSHA256: "x", Cause: "x",
 		Origin: Origin{Exchange: "x", Key: "x"}, FirstFailedAt: time.Unix(1, 0), FailedAt: time.Unix(2, 0), NotBefore: time.Unix(3, 0), RefusedSince: time.Unix(4, 0),
 		FirstError: "x", Failures: 2, Wait: time.Second, Host: "x", Type: "x", Release: "x", Token: "x", Trace: "x", Brake: BrakeOn, Exhausted: true, Recorded: 1,
+		Unpublished: true,
 	}
 	fields := map[string]bool{}
 	full.Each(func(name string, _ any) { fields[name] = true })

@@ -250,6 +250,7 @@ var reasonLabels = map[broker.Reason]string{
 	broker.ReasonExhausted:     "retries exhausted",
 	broker.ReasonLapsExhausted: "holds exhausted",
 	broker.ReasonVerdict:       "rejected by the handler",
+	broker.ReasonHalfDone:      broker.HalfDoneType,
 	"dead_lettered":            "dead-lettered",
 }
 

@@ -26,6 +26,8 @@ type activeCall struct {
 	recorded bool            // the inbox has found its messages new; false with Batch.NoRecords
 	aside    atomic.Bool     // the function has called SetAside
 	outer    *activeCall     // the call in which this one is nested
+
+	savepointIn atomic.Pointer[any] // the key of the transaction in which it has set a savepoint, if it has
 }
 
 type callKey struct{}

@@ -19,13 +19,35 @@ type OnceOption uint8
 // retry that finds the duplicate is then done, and not parked as possibly half done.
 const DoneAtCommit OnceOption = 1
 
-// callMemo returns the memo to which a call of Once reports, or nil if it reports nothing. Inside another function of
-// the inbox, that one decides when the message is handled.
-func callMemo(ctx context.Context, options []OnceOption) *handlercall.Memo {
-	if ctx.Value(callKey{}) != nil || slices.Contains(options, DoneAtCommit) {
-		return nil
+// onceReport tells the consumer what one call of Once has found.
+type onceReport struct {
+	memo         *handlercall.Memo // nil if it reports nothing
+	doneAtCommit bool
+}
+
+// reportOf begins the report on a record. Inside another function of the inbox there is none, because that one decides
+// when the message is handled.
+func reportOf(ctx context.Context, key messageKey, options []OnceOption) onceReport {
+	if callIn(ctx) != nil {
+		return onceReport{}
 	}
-	return handlercall.MemoOf(ctx)
+	r := onceReport{memo: handlercall.MemoOf(ctx), doneAtCommit: slices.Contains(options, DoneAtCommit)}
+	if !r.doneAtCommit {
+		r.memo.NameRecord(key.consumer + " " + key.id)
+	}
+	return r
+}
+
+func (r onceReport) add(fact handlercall.InboxUse) {
+	if r.doneAtCommit && fact != handlercall.RolledBack {
+		fact = handlercall.DoneAtCommit
+	}
+	r.memo.AddInboxUse(fact)
+}
+
+// runsAgain reports whether a person has asked to repeat the work of a duplicate.
+func (r onceReport) runsAgain() bool {
+	return !r.doneAtCommit && r.memo.InboxUse().Has(handlercall.RunAgain)
 }
 
 // afterForgetting says what has become of the record of a failed function, given the result of removing it. If that has

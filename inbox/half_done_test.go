@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +25,7 @@ type billing struct {
 	tables   *fakeStore
 	payments map[string]int // by the message's id; only committed ones
 	failures int            // how many more calls of secondHalf fail
+	policy   holdfast.Policy
 }
 
 func inBilling(t *testing.T, test func(*billing), options ...membroker.Option) {
@@ -106,7 +106,7 @@ func (s *billing) want(payments map[string]int, halfDone ...string) {
 		s.Fatalf("%d messages are parked and %d wait, want only %v parked", len(parked), waiting, halfDone)
 	}
 	for i, m := range parked {
-		if m.Message.ID != halfDone[i] || !strings.Contains(m.Capture.Error, "possibly half done") || m.Capture.Cause != errSecondHalf.Error() {
+		if m.Message.ID != halfDone[i] || m.Capture.Reason != holdfast.ReasonHalfDone || m.Capture.Cause != errSecondHalf.Error() {
 			s.Errorf("%s is parked with %q, caused by %q", m.Message.ID, m.Capture.Error, m.Capture.Cause)
 		}
 	}
@@ -230,17 +230,35 @@ func TestOnce_parks_nothing_that_is_complete(t *testing.T) {
 				return errors.Join(err, s.secondHalf())
 			}
 		},
-		"the retry publishes": func(s *billing) holdfast.Handler {
-			receipts, err := holdfast.NewProducer(s.broker, holdfast.ProducerConfig{Queue: "receipts"})
-			if err != nil {
-				s.Fatal(err)
-			}
-			s.Cleanup(func() { _ = receipts.Close() })
+		"the retry publishes what the failed call could not": func(s *billing) holdfast.Handler {
 			return func(ctx context.Context, m *holdfast.Message) error {
-				if _, err := s.pay(ctx, m, nil); err != nil || s.secondHalf() != nil {
+				if _, err := s.pay(ctx, m, nil); err != nil {
+					return err
+				}
+				return s.publish(ctx, map[bool]string{true: "missing", false: "receipts"}[m.Attempt == 1])
+			}
+		},
+		"a call that was left behind has ended well": func(s *billing) holdfast.Handler {
+			s.policy = holdfast.Policy{Timeout: time.Second, Ladder: []time.Duration{2 * time.Minute}}
+			return func(ctx context.Context, m *holdfast.Message) error {
+				isNew, err := s.pay(ctx, m, nil)
+				if isNew {
+					time.Sleep(time.Minute)
+				}
+				return err
+			}
+		},
+		"a resent message with its id in the body has done the work": func(s *billing) holdfast.Handler {
+			s.send("resent")
+			return func(ctx context.Context, _ *holdfast.Message) error {
+				isUnseen := s.secondHalf() != nil
+				_, err := s.pay(ctx, &holdfast.Message{ID: "a"}, nil)
+				if isUnseen { // as if the commit had failed
+					clear(s.tables.handled)
+					clear(s.payments)
 					return errSecondHalf
 				}
-				return receipts.Publish(ctx, "", &holdfast.Message{})
+				return err
 			}
 		},
 		"a step of After": func(s *billing) holdfast.Handler {
@@ -265,8 +283,77 @@ func TestOnce_parks_nothing_that_is_complete(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBilling(t, func(s *billing) {
 				s.send("a")
-				s.consume(5*time.Minute, holdfast.ConsumerConfig{Handler: handler(s)})
+				h := handler(s)
+				s.consume(5*time.Minute, holdfast.ConsumerConfig{Handler: h, Policy: s.policy})
 				s.want(map[string]int{"a": 1})
+			})
+		})
+	}
+}
+
+func (s *billing) publish(ctx context.Context, queue string) error {
+	producer, err := holdfast.NewProducer(s.broker, holdfast.ProducerConfig{Queue: queue})
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	return producer.Publish(ctx, "", &holdfast.Message{})
+}
+
+func TestOnce_parks_a_retry_that_publishes_something_else(t *testing.T) {
+	inBilling(t, func(s *billing) {
+		s.send("a")
+		var reasons []holdfast.Reason
+		s.consume(5*time.Minute, holdfast.ConsumerConfig{
+			Handler: func(ctx context.Context, m *holdfast.Message) error {
+				if err := s.publish(ctx, "receipts"); err != nil { // an audit event
+					return err
+				}
+				return s.failAfterCommit(ctx, m)
+			},
+			OnParked: func(_ context.Context, _ *holdfast.Message, reason holdfast.Reason, _ error) error {
+				reasons = append(reasons, reason)
+				return nil
+			},
+		})
+		s.want(map[string]int{"a": 1}, "a")
+		if len(reasons) != 1 || reasons[0] != holdfast.ReasonHalfDone {
+			s.Errorf("OnParked got %v", reasons)
+		}
+	})
+}
+
+func TestOnce_fails_a_handler_that_ignores_its_error(t *testing.T) {
+	for name, cfg := range map[string]func(holdfast.Handler) holdfast.ConsumerConfig{
+		"alone": func(h holdfast.Handler) holdfast.ConsumerConfig { return holdfast.ConsumerConfig{Handler: h} },
+		"in a batch": func(h holdfast.Handler) holdfast.ConsumerConfig {
+			return holdfast.ConsumerConfig{Batch: holdfast.BatchConfig{Size: 3, Handler: func(ctx context.Context, batch []*holdfast.Message) (err error) {
+				for _, m := range batch {
+					err = errors.Join(err, h(ctx, m))
+				}
+				return err
+			}}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBilling(t, func(s *billing) {
+				s.send("a", "b", "aside")
+				s.consume(5*time.Minute, cfg(func(ctx context.Context, m *holdfast.Message) error {
+					return s.tables.in(func(x *tx) error {
+						_, err := inbox.Once(ctx, x, "billing", inbox.Of(m), func(context.Context) error {
+							if m.ID == "aside" || (m.ID == "b" && m.Attempt == 1) {
+								return errSecondHalf
+							}
+							s.payments[m.ID]++
+							return nil
+						})
+						if err != nil && m.ID == "aside" {
+							return inbox.SetAside(ctx, x, "billing", m, "later", "")
+						}
+						return nil
+					})
+				}))
+				s.want(map[string]int{"a": 1, "b": 1})
 			})
 		})
 	}

@@ -29,15 +29,20 @@ var (
 // effect, so the next delivery runs and is not taken for a duplicate of itself. If fn returns an error, Once returns it
 // unchanged, so a verdict such as [holdfast.Park] still applies. In case the caller commits anyway, Once also removes
 // the record, and undoes the order checks for this event: [Latest] and [Sequence] store the newest position that they
-// have seen (a high-water mark), and Once moves that back.
+// have seen (a high-water mark), and Once moves that back. A handler that ignores the error, and returns nil without
+// having applied the message or set it aside, has failed all the same.
+//
+// In a [holdfast.BatchHandler], fn runs in a savepoint, so an error also undoes its writes, and the handler may go on with
+// its other messages. A Once inside fn shares that savepoint. Use tx from one goroutine at a time.
 //
 // If another transaction is handling the same message, in this process or in another,
 // Once waits until it ends. Then it runs fn, or finds the record. Only what fn does in
 // this transaction happens once. Anything outside, such as a mail or a call, may happen
 // again after a rollback: put it into an outbox.
 //
-// If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the consumer parks the
-// message as possibly half done. [DoneAtCommit] turns that off. ctx must come from the handler's context.
+// If the handler fails after the commit, and its retry finds only duplicates, the consumer parks the message with
+// [holdfast.ReasonHalfDone]. It does not if publishing had failed, and the retry publishes. [DoneAtCommit] turns that off.
+// ctx must come from the handler's context.
 //
 // If the id's record has another queue or type, fn does not run, and the error is a [holdfast.Hold] that wraps
 // [store.ErrOtherPlace]. It names the commands that declare whether the two do the same work. After one of them, the
@@ -52,7 +57,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 	}
 	defer endEvent(ctx) // a message may have several events, and SetAside undoes the order checks of the last one only
 	key := messageKey{consumer, id.Message}
-	memo := callMemo(ctx, options)
+	report := reportOf(ctx, key, options)
 	handled, recorded := takeBatchRecord(ctx, key) // a surrounding Batch may have written the record already
 	if !recorded {
 		handled = newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
@@ -60,33 +65,33 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 		if err != nil {
 			return Result{}, recordingError(handled, err)
 		}
-		if !first && !memo.InboxUse().Has(handlercall.RunAgain) {
-			memo.AddInboxUse(handlercall.Duplicate)
+		if !first && !report.runsAgain() {
+			report.add(handlercall.Duplicate)
 			return Result{Outcome: Duplicate, Earlier: earlier}, nil
 		}
 	}
 	ctx, call, end := beginCall(ctx, tx, key)
 	defer end()
-	if err := applyOrUndo(ctx, tx, handled, memo, fn); err != nil {
+	if err := applyOrUndo(ctx, tx, call, handled, report, fn); err != nil {
 		return Result{}, err
 	}
 	if !call.aside.Load() { // SetAside sets it, if fn calls that
 		batching.InboxLogOf(ctx).AddWrite()
-		memo.AddInboxUse(handlercall.Recorded)
+		report.add(handlercall.Recorded)
 		return Result{Outcome: Applied}, nil
 	}
 	// fn has put the message off with SetAside. With a record, it would be a duplicate when it comes back.
 	if err := forget(ctx, tx, handled); err != nil {
 		return Result{}, fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, id.Message, err)
 	}
-	memo.AddInboxUse(handlercall.RolledBack)
 	return Result{Outcome: Aside}, nil
 }
 
 // applyOrUndo runs fn. If fn fails or panics, it removes the record and moves the event's marks back, so that the next
-// delivery does not look handled. It ignores errors of this cleanup: they mean that the transaction cannot commit
-// anyway.
-func applyOrUndo(ctx context.Context, tx store.InboxTx, handled store.Handled, memo *handlercall.Memo, fn func(context.Context) error) error {
+// delivery does not look handled. It returns no error of this cleanup, which usually means that the transaction cannot
+// commit anyway. If fn's writes cannot be undone, the record stays with them, so that no retry repeats them.
+func applyOrUndo(ctx context.Context, tx store.InboxTx, call *activeCall, handled store.Handled, report onceReport, fn func(context.Context) error) error {
+	var before savepoint
 	applied := false
 	defer func() {
 		if applied {
@@ -94,15 +99,25 @@ func applyOrUndo(ctx context.Context, tx store.InboxTx, handled store.Handled, m
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 		defer cancel()
-		err := forget(ctx, tx, handled)
-		memo.AddInboxUse(afterForgetting(err))
+		err := before.end(ctx, true)
+		if err == nil {
+			err = forget(ctx, tx, handled)
+		}
+		report.add(afterForgetting(err))
 		if err == nil {
 			// openEvent returns the undo log of the event that has not ended yet, if there is one.
 			_ = openEvent(ctx).undoAll(ctx, tx, handled.Consumer)
 		}
 	}()
+	before, err := setSavepoint(ctx, tx, call)
+	if err != nil {
+		return err
+	}
 	// A message that fn marks as failed must lose its record too.
-	err := batching.MarkAsError(ctx, func(ctx context.Context) error { return applyAndCheck(ctx, tx, fn) })
+	err = batching.MarkAsError(ctx, func(ctx context.Context) error { return applyAndCheck(ctx, tx, fn) })
+	if err == nil {
+		err = before.end(ctx, false) // fails on PostgreSQL if fn has ignored a statement's error
+	}
 	applied = err == nil
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/message/typed"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -107,6 +108,7 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if err != nil {
 		return fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, m.ID, err)
 	}
+	handlercall.MemoOf(notes).AddInboxUse(handlercall.SetAside)
 	flagSetAside(notes)                      // a surrounding Once, After or Batch must leave no record of m
 	if marks, ok := tx.(store.InboxTx); ok { // only such a transaction can move marks
 		return lastEvent(notes).undoAll(ctx, marks, consumer)

@@ -142,7 +142,7 @@ func (t *Telemetry) initSeries(q *queueSeries) {
 		c.Add(ctx, 0, q.add...)
 	}
 	for _, reason := range broker.Reasons() {
-		t.events.parked.Add(ctx, 0, labels(keyQueue.String(q.name), keyReason.String(string(reason))))
+		t.events.parked.Add(ctx, 0, labels(keyQueue.String(q.name), keyReason.String(string(reason.InHeader()))))
 	}
 }
 
@@ -219,7 +219,7 @@ func (q *queueSeries) processOptions(e holdfast.Event) []metric.RecordOption {
 // reasonOf returns why a message was parked or held, as a label. An unknown reason becomes "other".
 func reasonOf(e holdfast.Event) string {
 	if e.Reason.Valid() {
-		return string(e.Reason)
+		return string(e.Reason.InHeader())
 	}
 	return otherLabel
 }

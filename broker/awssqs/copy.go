@@ -166,6 +166,7 @@ func minimalCapture(c *broker.Capture) broker.Capture {
 	return broker.Capture{
 		ID: c.ID, Attempt: c.Attempt, Lap: c.Lap, Crashes: c.Crashes, Reason: c.Reason, Origin: c.Origin,
 		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait, RefusedSince: c.RefusedSince, Exhausted: c.Exhausted, Recorded: c.Recorded,
+		Unpublished: c.Unpublished,
 	}
 }
 

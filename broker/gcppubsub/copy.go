@@ -159,6 +159,7 @@ func shrinkingCaptures(c *broker.Capture, extra map[string]string) (all []map[st
 	routingOnly := broker.Capture{ // only what decides whether to retry, hold or park
 		ID: c.ID, Attempt: c.Attempt, Lap: c.Lap, Crashes: c.Crashes, Reason: c.Reason, Origin: c.Origin,
 		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait, RefusedSince: c.RefusedSince, Exhausted: c.Exhausted, Recorded: c.Recorded,
+		Unpublished: c.Unpublished,
 	}
 	forms := []*broker.Capture{&full, &noTexts, &routingOnly}
 	if short.Error != full.Error {

@@ -73,6 +73,7 @@ func (p *Producer) PublishBatch(ctx context.Context, key string, messages []*bro
 	for i, m := range all {
 		if err := m.result(ctx); err != nil {
 			memo.ReleaseDeduplicationID(m.message.DeduplicationID) // the handler may try again with the same id
+			memo.AddInboxUse(handlercall.PublishFailed)
 			errs[i] = fmt.Errorf("holdfast: publishing to %q: %w", cmp.Or(p.cfg.Exchange, p.cfg.Queue), p.explainTimeout(err))
 		} else {
 			memo.AddInboxUse(handlercall.Published)

@@ -376,8 +376,11 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
  * `consumer` is the name under which the ids are kept: give each queue its own. If you take the id from the body, add
  * the event's type to it. If the inbox has the id from another queue or type, this throws Hold, with the commands that
  * declare whether the two do the same work.
- * If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the message is parked
- * as possibly half done. Set `doneAtCommit` if the work after the commit may be skipped, or is also done for a duplicate.
+ * If the handler fails or times out after the commit, and its retry finds only duplicates, the message is parked as
+ * possibly half done. It is not if publishing had failed, and the retry publishes. Set `doneAtCommit` if the work after the
+ * commit may be skipped, or is also done for a duplicate.
+ * A call fails if it returns after its records were rolled back, even on purpose, or before their commit. Throw Discard to
+ * drop a message. With Prisma, the package sees neither.
  * Catch a database's error outside the transaction, or around a savepoint. If the database has rolled back, the COMMIT
  * rejects, so the message is retried. Prisma needs a last statement for that: see examples/node/transactions.js.
  * With Prisma on MySQL, catch errors only outside: a deadlock that you catch around a savepoint doubles the effect.

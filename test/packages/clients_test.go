@@ -148,7 +148,7 @@ func payEachOrderOnce(t *testing.T, s *service) {
 	}
 }
 
-func TestDjangoIsDoneOnlyAfterACommitOrByChoice(t *testing.T) {
+func TestDjangoIsDoneOnlyAfterACommit(t *testing.T) {
 	onEachDatabase(t, python, func(_ *testing.T, s *service) { s.run("django_blocks") })
 }
 

@@ -95,7 +95,7 @@ func TestAFailureAfterTheCommitIsNeverDone(t *testing.T) {
 			r.order("orders", client+"/fails_before_commit", 1, false)
 			r.order("orders", client+"/done_at_commit", 1, false)
 			r.order("orders", client+"/publishes_afterwards", 1, false)
-			r.order("orders", client+"/sends_afterwards", 1, false)
+			r.order("orders", client+"/sends_afterwards", 1, true) // its retry publishes, but something else had failed
 			r.order("orders", client+"/publishes_inside", 1, !r.seesCommit(client))
 		}
 		r.check()

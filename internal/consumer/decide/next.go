@@ -79,6 +79,8 @@ func (c *call) choose() Decision {
 		return c.parkByVerdict(broker.ReasonVerdict)
 	case cause == Malformed:
 		return c.parkByVerdict(broker.ReasonMalformed)
+	case cause == HalfDone:
+		return c.parkByVerdict(broker.ReasonHalfDone)
 	case cause == NotStarted:
 		return Requeue(f) // like GiveBack, but it keeps its count of crashes
 	case f.Stopping: // the handler was cut off: its failure says nothing of the message

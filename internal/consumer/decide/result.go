@@ -30,6 +30,7 @@ const (
 	Unwanted                // Discard
 	Rejected                // Park
 	Malformed               // Park, for a body that cannot be read
+	HalfDone                // Park, by the consumer: the inbox has skipped a retry because of a failed call's record
 	NoAnswer                // the sidecar's service did not answer in time
 	CutOff                  // an unexpected EOF, from a lost connection or a truncated body: another call tells which
 	Crashed                 // holdfast.Suspect: the message may have crashed the service
@@ -194,8 +195,8 @@ func (r *Result) refine(err error, hint handlercall.Hint) {
 		r.Cause = CutOff
 	case r.Cause == Held:
 		r.Cause = causeOfHold(hint)
-	case r.Cause == Rejected && isMalformed(err):
-		r.Cause = Malformed
+	case r.Cause == Rejected:
+		r.Cause = causeOfPark(err)
 	case r.Cause == Busy && r.After == 0 && hint == handlercall.NoHint:
 		r.Unexplained = true
 	case r.Cause == Awaited:
@@ -219,9 +220,15 @@ func causeOfHold(hint handlercall.Hint) Cause {
 	}
 }
 
-func isMalformed(err error) bool {
+func causeOfPark(err error) Cause {
 	reason, found := errors.AsType[reasonError](err)
-	return found && reason.HoldfastReason() == string(broker.ReasonMalformed)
+	switch {
+	case found && reason.HoldfastReason() == string(broker.ReasonMalformed):
+		return Malformed
+	case found && reason.HoldfastReason() == string(broker.ReasonHalfDone):
+		return HalfDone
+	}
+	return Rejected
 }
 
 // unwrapAwait returns the health check of the verdict Await, and the error inside the verdict. A handler can wrap its
@@ -261,7 +268,9 @@ func (r *Result) outcome(hint handlercall.Hint, timedOut bool) condition.Outcome
 func (r *Result) IsFinal() bool { return r.Cause == Done || r.Cause == Unwanted || r.IsPark() }
 
 // IsPark reports whether the handler parks the message.
-func (r *Result) IsPark() bool { return r.Cause == Rejected || r.Cause == Malformed }
+func (r *Result) IsPark() bool {
+	return r.Cause == Rejected || r.Cause == Malformed || r.Cause == HalfDone
+}
 
 // IsOutage reports whether a dependency is down, or seems to be.
 func (r *Result) IsOutage() bool { return r.Cause == Outage || r.Cause == Awaited }

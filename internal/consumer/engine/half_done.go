@@ -2,12 +2,10 @@ package engine
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -23,15 +21,16 @@ import (
 //
 // So a failed call that may have committed a record leaves a note in the failure headers (Capture.Recorded), and is
 // retried as usual. If it had rolled back, the retry is told "new", and all is well. But if a call with the note finds
-// only duplicates and publishes nothing, the message is parked as possibly half done. The note survives a replay, which
-// therefore ends in the same way.
+// only duplicates, the message is parked as possibly half done. The note survives a replay, which therefore ends in the
+// same way. The exception is a call that has failed to publish: if its retry publishes, that has done what was missing.
 //
 // Only a person can know whether the committed part may repeat. They say so by setting the header
 // [broker.HeaderRunAgain] to the note's number, and the inbox then calls the message new. That header stays on the
 // message. So a call that records again notes the next number, and each permission is good for one commit.
 //
 // The retry still ends as done if the note is never written or kept:
-//   - the process dies between the commit and the failure, or a call in Python or Node hangs there;
+//   - the process dies between the commit and the failure;
+//   - a call in Python or Node never ends, and its package had seen no commit when the call was cancelled;
 //   - the message waits for its retry without a copy, and another process gets it;
 //   - a batch commits one transaction for several messages and then fails as a whole;
 //   - the service calls SQL's once itself, and is no worker that reports it.
@@ -41,9 +40,10 @@ import (
 
 // recordNote is what a job knows about the inbox's records of its message.
 type recordNote struct {
-	number  int               // Capture.Recorded; 0 if no failed call may have committed a record
-	failure string            // the error of the call that has left the note, if the failure headers may lack it
-	call    *handlercall.Memo // has the facts of the running call; nil once they are read
+	number      int               // Capture.Recorded; 0 if no failed call may have committed a record
+	unpublished bool              // Capture.Unpublished
+	failure     string            // the error of the call that has left the note, if the failure headers may lack it
+	call        *handlercall.Memo // has the facts of the running call; nil once they are read
 
 	wantedCopy bool // carryRecordNote has turned a release into a copy; if it is a release again, that has failed
 }
@@ -52,15 +52,14 @@ type recordNote struct {
 func (j *job) loadRecordNote() {
 	m := j.delivery.Message()
 	j.note = recordNote{number: j.deliveredNote()}
+	j.note.unpublished = j.note.number > 0 && j.driverFacts.Capture.Unpublished
 	if !m.Redelivered { // which it is if it has failure headers
 		return
 	}
 	if known := j.session.consumer.notes.get(m); known.staysHere {
 		j.note.number = max(j.note.number, known.number)
 		j.note.failure = known.failure
-	}
-	if c := j.driverFacts.Capture; j.note.number == 0 && c != nil && c.Type == halfDone {
-		j.note.number = runAgainNumber(m) + 1 // a replay by an older release keeps the error's type, but not the note
+		j.note.unpublished = known.unpublished
 	}
 	if j.driverFacts.Redelivered && j.mayRunAgain() { // an earlier delivery may have used the permission
 		j.note.number++
@@ -93,32 +92,50 @@ func (j *job) mayRunAgain() bool {
 }
 
 // endInboxUse updates the note after a call that has ended with j.err, or was left behind (failed). It replaces the
-// success of a call that has skipped its message because of a failed call's record. It does nothing if no call is open.
+// success of a call that has committed no record, or has skipped its message because of a failed call's record. It does
+// nothing if no call is open.
 func (j *job) endInboxUse(failed bool) {
-	use := j.note.call.InboxUse()
+	use, record := j.note.call.InboxUse(), j.note.call.RecordName()
 	j.note.call = nil
-	if use == 0 {
+	if use&^(handlercall.Published|handlercall.PublishFailed) == 0 {
 		return
 	}
-	c, m := j.session.consumer, j.delivery.Message()
-	if use.Has(handlercall.RecordedEarlier) || (failed && use.Has(handlercall.Recorded)) {
-		j.note.number = runAgainNumber(m) + 1
-		c.notes.put(m, knownNote{number: j.note.number})
-		if j.err != nil {
-			text, _ := errortext.Of(j.err)
-			j.note.failure, _ = errortext.Cut(text, errortext.MaxText)
-		}
+	if err := use.Uncommitted(); err != nil && !failed {
+		j.err, j.reply, failed = err, nil, true
 	}
-	isNew := use.Has(handlercall.Recorded | handlercall.RolledBack)
+	if use.Has(handlercall.RecordedEarlier) || (failed && use.MayBeCommitted()) {
+		j.leaveRecordNote(use, record)
+	}
+	j.judgeRecordNote(use, record, failed)
+}
+
+func (j *job) leaveRecordNote(use handlercall.InboxUse, record string) {
+	m := j.delivery.Message()
+	j.note.number = runAgainNumber(m) + 1
+	j.note.unpublished = use.Has(handlercall.PublishFailed)
+	j.session.consumer.notes.suspect(m, record, j.note.number)
+	if j.err != nil {
+		text, _ := errortext.Of(j.err)
+		j.note.failure, _ = errortext.Cut(text, errortext.MaxText)
+	}
+}
+
+// judgeRecordNote compares the note with what the call has found.
+func (j *job) judgeRecordNote(use handlercall.InboxUse, record string, failed bool) {
+	c, m := j.session.consumer, j.delivery.Message()
+	isNew := use.MayBeCommitted() || use.Has(handlercall.RolledBack|handlercall.SetAside)
 	foundRecord := use.Has(handlercall.Duplicate)
+	foundNone := isNew && !foundRecord
+	wasSkipped := foundRecord && !isNew && !failed
+	hasCaughtUp := j.note.unpublished && use.Has(handlercall.Published)
 	switch {
-	case isNew && !foundRecord && !failed:
-		c.notes.disprove(m)
-	case isNew && !foundRecord && !use.Has(handlercall.Recorded|handlercall.RunAgain):
+	case foundNone && !failed:
+		c.notes.disprove(m, record)
+	case foundNone && !use.MayBeCommitted() && !use.Has(handlercall.RunAgain):
 		j.note.number = 0 // no earlier call has left a record, and neither has this one
-	case failed, isNew, !foundRecord, j.note.number == 0:
-	case use.Has(handlercall.Published), c.cfg.Answer != nil: // it has done work outside the record, or a caller waits
-	case !c.notes.get(m).disproved:
+	case !wasSkipped, j.note.number == 0, hasCaughtUp:
+	case c.cfg.Answer != nil: // a caller waits
+	case !c.notes.isDisproved(m, record):
 		j.err = j.newHalfDoneError()
 	}
 }
@@ -141,7 +158,9 @@ func (j *job) carryRecordNote() (needsCopy bool) {
 		isCarried = j.carryThroughRelease()
 	}
 	if !isCarried {
-		j.session.consumer.notes.put(j.delivery.Message(), knownNote{number: j.note.number, failure: j.note.failure, staysHere: true})
+		j.session.consumer.notes.put(j.delivery.Message(), knownNote{
+			number: j.note.number, failure: j.note.failure, unpublished: j.note.unpublished, staysHere: true,
+		})
 	}
 	return needsCopy
 }
@@ -186,10 +205,10 @@ func shareInboxUse(batch *handlercall.Memo, calls []*batchCall, result batching.
 			handlercall.MemoOf(c.ctx).AddInboxUse(batch.InboxUse())
 		}
 	}
+	if len(calls) == 1 {
+		handlercall.MemoOf(calls[0].ctx).NameRecord(batch.RecordName())
+	}
 }
-
-// halfDone is the type and the group of a halfDoneError.
-const halfDone = "possibly half done"
 
 // halfDoneError parks a message, and tells a person how to go on. It wraps the failure that followed the commit.
 type halfDoneError struct {
@@ -202,7 +221,7 @@ func (j *job) newHalfDoneError() error {
 	failure := j.note.failure
 	if earlier := j.driverFacts.Capture; earlier != nil {
 		j.captureID = earlier.ID
-		if earlier.Type == halfDone { // it was parked like this before, and replayed
+		if earlier.Type == broker.HalfDoneType { // it was parked like this before, and replayed
 			failure = cmp.Or(failure, earlier.Cause)
 		} else {
 			failure = cmp.Or(failure, earlier.Error)
@@ -231,60 +250,8 @@ func (*halfDoneError) HoldfastVerdict() (kind string, after time.Duration) {
 	return decide.VerdictPark, 0
 }
 
-func (*halfDoneError) HoldfastType() string { return halfDone }
+func (*halfDoneError) HoldfastReason() string { return string(broker.ReasonHalfDone) }
 
-func (*halfDoneError) HoldfastGroup() string { return halfDone }
+func (*halfDoneError) HoldfastType() string { return broker.HalfDoneType }
 
-// noteMemory has the notes that this consumer has made lately. It serves the messages that come back without theirs,
-// and spares a message whose record turns out to be that of a true duplicate.
-type noteMemory struct {
-	mu    sync.Mutex
-	notes map[messageDigest]knownNote
-}
-
-type knownNote struct {
-	number    int
-	failure   string // only with staysHere
-	staysHere bool   // no copy on the broker has it
-	disproved bool   // a later call was told "new" and has succeeded, so the failed one had rolled back
-}
-
-// maxKnownNotes bounds a noteMemory, whose messages may end in another process.
-const maxKnownNotes = 10_000
-
-// noteKey is the same for all deliveries of a message, and for its true duplicates.
-func noteKey(m *broker.Message) messageDigest {
-	return messageDigest{id: m.ID, body: sha256.Sum256(m.Body)}
-}
-
-func (n *noteMemory) get(m *broker.Message) knownNote {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if len(n.notes) == 0 { // which saves the hash
-		return knownNote{}
-	}
-	return n.notes[noteKey(m)]
-}
-
-func (n *noteMemory) put(m *broker.Message, note knownNote) {
-	key := noteKey(m)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.notes == nil {
-		n.notes = map[messageDigest]knownNote{}
-	}
-	for other := range n.notes { // in a random order
-		if len(n.notes) < maxKnownNotes {
-			break
-		}
-		delete(n.notes, other)
-	}
-	n.notes[key] = note
-}
-
-// disprove records that m has succeeded as a new message, if a call with it has failed before.
-func (n *noteMemory) disprove(m *broker.Message) {
-	if n.get(m).number > 0 {
-		n.put(m, knownNote{disproved: true})
-	}
-}
+func (*halfDoneError) HoldfastGroup() string { return broker.HalfDoneType }

@@ -367,6 +367,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	}
 	if j.facts.Try > 0 { // otherwise no handler has run, and the note stays as it came
 		c.Recorded = j.note.number
+		c.Unpublished = j.note.number > 0 && j.note.unpublished
 	}
 	if c.Trace == "" {
 		c.Trace = j.span.traceParent()

@@ -24,6 +24,7 @@ type storedRetry struct {
 	Lap           int       `json:"lap,omitempty"`
 	Failures      int       `json:"failures,omitempty"`
 	Recorded      int       `json:"recorded,omitempty"`
+	Unpublished   bool      `json:"unpublished,omitempty"`
 	FirstFailedAt time.Time `json:"first_failed_at"`
 	FailedAt      time.Time `json:"failed_at"`
 	RefusedSince  time.Time `json:"refused_since,omitzero"`
@@ -36,7 +37,7 @@ type storedRetry struct {
 func (r *retryState) stored() storedRetry {
 	c := r.capture
 	return storedRetry{
-		Attempt: c.Attempt, Lap: c.Lap, Failures: c.Failures, Recorded: c.Recorded,
+		Attempt: c.Attempt, Lap: c.Lap, Failures: c.Failures, Recorded: c.Recorded, Unpublished: c.Unpublished,
 		FirstFailedAt: c.FirstFailedAt, FailedAt: c.FailedAt, RefusedSince: c.RefusedSince,
 		Due: r.due, Held: r.held, Outage: r.outage, FailedAlone: r.failedAlone,
 	}
@@ -65,6 +66,7 @@ func (q *strictQueue) inherit(m *strictMessage) {
 func (r storedRetry) restore(received job) *retryState {
 	c := newCapture(&received, time.Now())
 	c.Attempt, c.Lap, c.Failures, c.Recorded = r.Attempt, r.Lap, r.Failures, r.Recorded
+	c.Unpublished = r.Unpublished
 	c.FirstFailedAt, c.FailedAt, c.RefusedSince = r.FirstFailedAt, r.FailedAt, r.RefusedSince
 	return &retryState{capture: c, due: r.Due, held: r.Held, outage: r.Outage, failedAlone: r.FailedAlone, isInherited: true}
 }

@@ -17,6 +17,7 @@ type Memo struct {
 	received  atomic.Pointer[broker.Message] // the seed of deduplication ids: message or a stand-in; nil in most batches
 	published atomic.Pointer[sync.Map]       // has the deduplication ids in use; nil until the first
 	inbox     atomic.Uint32                  // an InboxUse
+	record    atomic.Pointer[string]         // see NameRecord
 }
 
 type memoKey struct{}
@@ -62,6 +63,9 @@ func (m *Memo) Message() *broker.Message {
 func (m *Memo) Begin(received *broker.Message) {
 	m.message.Store(received)
 	m.inbox.Store(0)
+	if m.record.Load() != nil {
+		m.record.Store(nil)
+	}
 	if received != nil && received.Headers[broker.HeaderImported] != nil {
 		// An operator may import the same message from a file twice. What the handler publishes the second time must
 		// not be dropped as a repeat.

@@ -3,11 +3,9 @@ package advice
 import (
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/store"
 )
-
-// halfDoneTitle is in the title of the messages that a consumer has parked because their retry was skipped.
-const halfDoneTitle = "possibly half done"
 
 // ForInbox returns the advice for a group with this title, if the inbox has stopped its messages. A plain replay does not
 // help those. The advice only points to the commands in the error, because a message's body can forge that text.
@@ -18,7 +16,7 @@ func ForInbox(title string) (advice Advice, applies bool) {
 			Do:      "Say whether the two places do the same work",
 			Because: "A message's error has a command for each answer. After that, held messages go on by themselves, and parked ones need a replay.",
 		}, true
-	case strings.Contains(title, halfDoneTitle):
+	case strings.Contains(title, broker.HalfDoneType):
 		return Advice{
 			Do:      "Check in your tables whether their work is complete",
 			Because: "If it is, discard them. Otherwise a message's error has the command that runs it again. A plain replay parks it again.",

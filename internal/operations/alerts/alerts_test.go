@@ -54,7 +54,7 @@ func TestEveryAlertIsNamedInItsRunbook(t *testing.T) {
 // The rules list the reasons by hand, because each has its own urgency.
 func TestEveryReasonHasAnAlert(t *testing.T) {
 	for _, reason := range broker.Reasons() {
-		selects := regexp.MustCompile(`holdfast_parked_total\{reason=~?"[^"]*\b` + string(reason) + `\b`)
+		selects := regexp.MustCompile(`holdfast_parked_total\{reason=~?"[^"]*\b` + string(reason.InHeader()) + `\b`)
 		if !slices.ContainsFunc(All(), func(r Rule) bool { return selects.MatchString(r.Expr) }) {
 			t.Errorf("no rule in services.yml selects the reason %s", reason)
 		}

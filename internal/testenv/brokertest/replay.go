@@ -58,27 +58,27 @@ func (s *fixture) replayThreeTimes(target func(*broker.Stored) broker.Target) {
 }
 
 // halfDoneStaysParked checks that Capture.Recorded travels with a retry and with a replay. The handler reports what the
-// inbox would: its first call commits a record and fails, and the later ones find a duplicate.
+// inbox would: its first call commits a record and fails to publish, and the later ones find a duplicate.
 func halfDoneStaysParked(s *fixture) {
 	s.publish("a")
 	var calls atomic.Int64
 	consumer := s.startConsumer(s.client, func(ctx context.Context, _ *holdfast.Message) error {
 		if calls.Add(1) == 1 {
-			handlercall.MemoOf(ctx).AddInboxUse(handlercall.Recorded)
+			handlercall.MemoOf(ctx).AddInboxUse(handlercall.Recorded | handlercall.PublishFailed)
 			return errFail
 		}
 		handlercall.MemoOf(ctx).AddInboxUse(handlercall.Duplicate)
 		return nil
 	})
 	// Two failures show that the retry had failure headers, so that another process would have parked it too.
-	if c := s.awaitOneParked().Capture; c.Attempt != 2 || c.Failures != 2 || c.Recorded != 1 || c.Cause != errFail.Error() {
+	if c := s.awaitOneParked().Capture; c.Attempt != 2 || c.Failures != 2 || c.Recorded != 1 || c.Cause != errFail.Error() || c.Reason != broker.ReasonHalfDone {
 		s.Errorf("parked with %+v", *c)
 	}
 	if hasOwnSifter.met(s.env) {
 		s.moveParked(func(*broker.Stored) broker.Action {
 			return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}, Fresh: true}
 		})
-		if c := s.awaitOneParked().Capture; c.Failures != 3 || c.Recorded != 1 {
+		if c := s.awaitOneParked().Capture; c.Failures != 3 || c.Recorded != 1 || !c.Unpublished {
 			s.Errorf("after a replay, parked with %+v", *c)
 		}
 	}

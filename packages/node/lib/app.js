@@ -169,6 +169,7 @@ class App {
       for (const recording of [test, ...this.#recordings]) recording?.push(message);
       return message.id;
     }
+    inboxUseOf()?.notePublishing();
     const answer = await this.#sender().ask("send", { message: publication(message), declare: message.declare, timeout });
     if (answer.error) throw new PublishError(answer.error, { outcomeUnknown: answer.unknown, messageId: message.id });
     inboxUseOf()?.notePublished();

@@ -106,6 +106,12 @@ class Call {
     return describe(this.#timeoutError);
   }
 
+  /** Returns what the binary must know of the inbox if this call never ends. */
+  seenCommits() {
+    const reports = this.#messages.map((message) => inboxUseOf(message)?.report(message, { isRunning: true }));
+    return reports.some(Boolean) ? reports.map((report) => report ?? {}) : undefined;
+  }
+
   abort() {
     this.#cancellation.abort();
   }

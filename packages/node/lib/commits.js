@@ -17,6 +17,7 @@ const { UncommittedRecords } = require("./records");
  * @property {Error} [endedBy] the error with which MySQL has rolled it back
  * @property {boolean} [hasPromises] the connection's methods were seen to return promises
  * @property {UncommittedRecords} [records] its new rows of the inbox
+ * @property {UncommittedRecords} [rolledBack] those of the transaction before, until the next one begins
  */
 /** @typedef {(error: any, result: any) => any} Check returns the error that the program gets, if any */
 
@@ -41,6 +42,7 @@ function guardTransaction(connection) {
     watchStatements(connection, "query");
     watchStatements(connection, "execute");
     if (connection.escapeId) watchRelease(connection); // a driver of MySQL
+    watchClose(connection, connection.escapeId ? "destroy" : "end");
     if (connection.info) {
       // The property info marks MariaDB's connector, which does not send these statements through query.
       watchStatements(connection, "beginTransaction", "BEGIN");
@@ -65,16 +67,29 @@ function watchRecords(connection) {
 
 /**
  * Forgets the transaction when the connection goes back to its pool. Otherwise the next user's statements could be
- * refused for a deadlock that was not theirs.
+ * refused for a deadlock that was not theirs. Its records stay open, since nothing has committed them.
  * @param {any} connection
  */
 function watchRelease(connection) {
   const release = connection.release;
   if (!release) return;
   connection.release = (/** @type {unknown[]} */ ...args) => {
-    states.get(connection)?.records?.end("maybeCommitted"); // by the connection's next user
     states.set(connection, { hasWritten: false });
     return release.apply(connection, args);
+  };
+}
+
+/**
+ * Replaces the method that closes the connection, and so rolls its transaction back. A pool of node-postgres calls it for
+ * release(true).
+ * @type {(connection: any, method: string) => void}
+ */
+function watchClose(connection, method) {
+  const close = connection[method];
+  if (!close) return;
+  connection[method] = (/** @type {unknown[]} */ ...args) => {
+    states.get(connection)?.records?.end("rolledBack");
+    return close.apply(connection, args);
   };
 }
 
@@ -87,18 +102,21 @@ function watchStatements(connection, method, impliedSQL) {
   if (!send) return;
   connection[method] = (/** @type {any[]} */ ...args) => {
     const state = states.get(connection);
-    if (!state?.hasWritten) return send(...args);
+    if (!state?.hasWritten && !state?.rolledBack) return send(...args);
     // A query is a string, or an object of mysql2 or of node-postgres.
     const sql = impliedSQL ?? args[0]?.sql ?? args[0]?.text ?? args[0];
     const isCommit = typeof sql === "string" && commitStatement.test(sql);
     const isBeginOrRollback = typeof sql === "string" && beginOrRollbackStatement.test(sql);
     // The next transaction gets a new state. The code below still uses that of the transaction which is ending.
     if (isBeginOrRollback || isCommit) {
-      states.set(connection, { hasWritten: false });
+      const isRollback = /^\s*ROLLBACK/i.test(sql);
+      states.set(connection, { hasWritten: false, rolledBack: isRollback ? state.records : undefined });
       // A COMMIT can take effect although it fails, and MySQL's BEGIN commits too.
-      state.records?.end(state.endedBy || /^\s*ROLLBACK/i.test(sql) ? "rolledBack" : "maybeCommitted");
+      state.records?.end(state.endedBy || isRollback ? "rolledBack" : "maybeCommitted");
+      // A helper has rolled back, and the program has gone on. Its later statements are committed, so a retry would repeat them.
+      if (isCommit) state.rolledBack?.end("maybeCommitted");
     }
-    if (isBeginOrRollback) return send(...args);
+    if (isBeginOrRollback || !state.hasWritten) return send(...args);
     // MySQL has rolled the transaction back, so fail each further statement until the program rolls back too.
     if (state.endedBy) {
       if (isCommit) rollBack(connection, state); // Knex sends no ROLLBACK after a failed COMMIT

@@ -2,6 +2,7 @@
 // The Message that a handler gets. index.d.ts documents its fields.
 
 const { outgoing } = require("./outgoing");
+const { setInboxType } = require("./places");
 const { refuseInOpenTransaction, runAgain } = require("./records");
 
 /** @import { Message, Result } from "../index" */
@@ -41,6 +42,7 @@ class ReceivedMessage {
     this.lap = request.lap ?? 0; // how often it was held: a long wait that spends no attempt
     this.redelivered = request.redelivered ?? false;
     this.tombstone = request.tombstone ?? false;
+    if (request.id) setInboxType(this, request.inbox_type ?? "");
     if (request.run_again) runAgain(this);
   }
 

@@ -10,6 +10,7 @@ const { clearTimeout, setTimeout, spawn } = require("./builtins");
 const { lineAfterTimeout } = require("./call");
 const { ReceivedMessage } = require("./message");
 const { verdictLine } = require("./protocol");
+const { inboxUseOf } = require("./records");
 const { binaryArguments, settingsLine } = require("./sidecar");
 
 /** @import { Socket } from "node:net" */
@@ -127,9 +128,10 @@ async function runTest(options, queues, queue, message, cancellation) {
   const fields = { queue: queue.name, message_id: String(message.id), exchange, key: String(key), type, reply_to: replyTo, attempt, lap, headers };
   const line = cancellation.signal.aborted ? { ...lineAfterTimeout("test", result), timed_out: true } : verdictLine("test", result);
   // Another test may have replaced the process meanwhile.
-  const { verdict, wait, reason = "", error = "" } = await Outcomes.of(options, queues).ask({ ...line, message: fields });
+  const { verdict, wait, reason = "", error = "" } = await Outcomes.of(options, queues).ask({ ...line, inbox: inboxUseOf(message)?.report(message), message: fields });
   const isParked = verdict === "park" || verdict === "malformed";
-  return { result: { ...result, verdict, wait, reason }, parked: isParked ? { message, reason, error } : undefined };
+  const failure = result.verdict === "done" && error ? { error: new Error(error), published: [] } : {}; // it has returned without a commit
+  return { result: { ...result, ...failure, verdict, wait, reason }, parked: isParked ? { message, reason, error } : undefined };
 }
 
 module.exports = { runTest };

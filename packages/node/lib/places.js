@@ -14,6 +14,9 @@ const { AsyncLocalStorage } = require("./builtins");
 
 const maxPlaceBytes = 1024;
 
+/** @type {WeakMap<Message, string>} the type that the inbox compares, which the binary chooses; a test's message has none */
+const inboxTypes = new WeakMap();
+
 /** @type {import("node:async_hooks").AsyncLocalStorage<RunningCall>} */
 const runningCall = new AsyncLocalStorage();
 
@@ -46,12 +49,14 @@ function placeOf(message) {
   return place.queue || place.type ? place : undefined;
 }
 
-/**
- * Returns the type, or else the routing key. A key that only repeats the queue's name does not count.
- * @param {Message} message
- */
-function typeOf({ type, key, queue }) {
-  return type || (key === queue ? "" : key);
+/** @type {(message: Message, type: string) => void} */
+function setInboxType(message, type) {
+  inboxTypes.set(message, type);
+}
+
+/** @param {Message} message */
+function typeOf(message) {
+  return inboxTypes.get(message) ?? (message.type || message.key);
 }
 
 /**
@@ -66,4 +71,4 @@ function commonText(values) {
   return isStorable ? text : "";
 }
 
-module.exports = { currentCall, inCall, placeOf };
+module.exports = { currentCall, inCall, placeOf, setInboxType };

@@ -1,9 +1,10 @@
 "use strict";
 // Collects what one call of a handler has found in the inbox, and what has become of its new records.
 //
-// A record is the row with which `once` notes a message's id, so that a duplicate is skipped. A call can commit one and
-// then fail, and its retry would be skipped. The holdfast binary parks such a message, and this file reports the facts
-// that it needs. They also show when message.publish would be unsafe.
+// A record is the row with which `once` notes a message's id, so that a duplicate is skipped. A call can return
+// without committing it, and its work would be lost. Or it can commit and then fail, and its retry would be skipped. The
+// holdfast binary fails the first and parks the second, and this file reports the facts that it needs. They also show when
+// message.publish would be unsafe.
 
 const { currentCall } = require("./places");
 
@@ -13,6 +14,8 @@ const { currentCall } = require("./places");
  * @property {"duplicate" | "open" | "maybeCommitted" | "rolledBack"} state only a watched transaction is "open"
  * @property {object} [transaction] the same for the records of one transaction, if that is known
  * @property {boolean} [doneAtCommit] the option of once
+ * @property {string} [record] the same for all answers about one record
+ * @property {boolean} [isInOuter] its savepoint was released. The transaction around it may be a test's, which never commits
  */
 
 const savepointStatement = /^\s*(SAVEPOINT|RELEASE|ROLLBACK)\s+(?:WORK\s+|TRANSACTION\s+)?(?:TO\s+)?(?:SAVEPOINT\s+)?["`]?([^\s"`;]+)/i;
@@ -30,7 +33,8 @@ class InboxUse {
   #answers = new Map();
   /** @type {Map<object | undefined, Set<object>>} the messages, or else the answers, of each transaction */
   #owners = new Map();
-  #hasPublished = false;
+  #publishesBegun = 0;
+  #publishesConfirmed = 0;
   #hasThrown = false;
 
   /** @param {readonly Message[]} messages */
@@ -38,9 +42,14 @@ class InboxUse {
     this.#messages = messages;
   }
 
-  /** The handler has sent a message with app.publish. */
+  /** The handler has begun to send a message with app.publish. */
+  notePublishing() {
+    this.#publishesBegun++;
+  }
+
+  /** The broker has confirmed one. */
   notePublished() {
-    this.#hasPublished = true;
+    this.#publishesConfirmed++;
   }
 
   /** The handler has thrown, so all messages of the call have failed together. */
@@ -73,23 +82,40 @@ class InboxUse {
   }
 
   /**
-   * Returns the field "inbox" of the message's verdict: see docs/reference/formats.md.
+   * Returns the field "inbox" of the message's verdict: see docs/reference/formats.md. For a call that is still running,
+   * it has only the commits that were seen.
    * @param {Message} message
    */
-  report(message) {
-    const answers = this.answersFor(message).filter(({ doneAtCommit }) => !doneAtCommit);
+  report(message, { isRunning = false } = {}) {
+    const answers = this.answersFor(message).filter((answer) => !isRunning || isSeenCommit(answer));
     if (answers.length === 0) return undefined;
-    const standing = answers.filter(({ state }) => state === "open" || state === "maybeCommitted");
+    const standing = answers.filter((answer) => ["new", "open"].includes(factOf(answer)));
     const facts = {
-      new: standing.length > 0,
-      rolled_back: answers.some(({ state }) => state === "rolledBack"),
-      duplicate: answers.some(({ state }) => state === "duplicate"),
+      record: this.#answers.get(message)?.find(({ doneAtCommit }) => !doneAtCommit)?.record, // never one that may be a neighbour's
+      ...Object.fromEntries(answers.map((answer) => [factOf(answer), true])),
       together: standing.some(({ transaction }) => (this.#owners.get(transaction)?.size ?? 0) > 1),
-      published: this.#hasPublished,
-      whole_batch: this.#hasThrown,
+      published: this.#publishesConfirmed > 0,
+      publish_failed: this.#publishesConfirmed < this.#publishesBegun,
+      whole_batch: this.#hasThrown || isRunning,
     };
-    return Object.fromEntries(Object.entries(facts).filter(([, holds]) => holds));
+    return Object.fromEntries(Object.entries(facts).filter(([, value]) => value));
   }
+}
+
+/** @param {Answer} answer */
+function isSeenCommit({ state, transaction }) {
+  return state === "maybeCommitted" && transaction instanceof UncommittedRecords;
+}
+
+/**
+ * Returns what has become of a record, as a field of the report.
+ * @param {Answer} answer
+ */
+function factOf({ state, doneAtCommit, isInOuter }) {
+  if (state === "rolledBack") return "rolled_back";
+  if (state === "open" && !isInOuter) return "open";
+  if (doneAtCommit) return "done_at_commit";
+  return state === "duplicate" ? "duplicate" : "new";
 }
 
 /**
@@ -118,15 +144,15 @@ function runAgain(message) {
  * Notes the database's answer to once, and returns what the handler is told.
  * @param {unknown} given a message or an id
  * @param {boolean} isFirst the database has made a new record
- * @param {{ doneAtCommit?: boolean, watched?: UncommittedRecords, transaction?: object }} about watched follows the
+ * @param {{ record?: string, doneAtCommit?: boolean, watched?: UncommittedRecords, transaction?: object }} about watched follows the
  *   transaction, if its end can be seen. Otherwise transaction may identify it.
  */
-function noteAnswer(given, isFirst, { doneAtCommit, watched, transaction }) {
+function noteAnswer(given, isFirst, { record, doneAtCommit, watched, transaction }) {
   const use = inboxUseOf(given);
   const message = use?.messageOf(given);
   const isNew = isFirst || (message !== undefined && runningAgain.has(message));
   /** @type {Answer} */
-  const answer = isNew ? { state: "maybeCommitted", transaction: watched ?? transaction, doneAtCommit } : { state: "duplicate", doneAtCommit };
+  const answer = isNew ? { state: "maybeCommitted", transaction: watched ?? transaction, record, doneAtCommit } : { state: "duplicate", record, doneAtCommit };
   if (isNew) watched?.add(answer);
   use?.add(message, answer);
   return isNew;
@@ -140,7 +166,8 @@ function refuseInOpenTransaction(message) {
   if (uses.get(message)?.answersFor(message).some(({ state }) => state === "open")) {
     throw new Error(
       "message.publish would send only after the commit of the inbox's record, and if that failed, the retry would be a duplicate: " +
-        "add the message to the outbox with addToOutbox, or publish after the transaction, also for a duplicate",
+        "add the message to the outbox with addToOutbox, or publish after the transaction, also for a duplicate, " +
+        "and give once the option doneAtCommit",
     );
   }
 }
@@ -176,6 +203,7 @@ class UncommittedRecords {
     if (verb === "SAVEPOINT") {
       this.#savepoints.push({ name, recordsBefore: this.#answers.length });
     } else if (verb === "RELEASE") {
+      if (position < 0) for (const answer of this.#answers) answer.isInOuter = true;
       this.#savepoints.splice(Math.max(position, 0)); // this savepoint and all later ones
     } else {
       // ROLLBACK TO removes the later records and savepoints, and keeps the savepoint itself.

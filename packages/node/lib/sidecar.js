@@ -237,12 +237,12 @@ class Sidecar {
   }
 
   /**
-   * Aborts a call that has timed out, and tells the binary where its handler was.
+   * Aborts a call that has timed out, and tells the binary where its handler was, and what it has committed.
    * @param {string} id
    */
   #cancel(id) {
     const call = this.#calls.get(id); // undefined if its verdict crossed the cancel
-    this.#send({ cancelled: id, exception: call?.timeOut() });
+    this.#send({ cancelled: id, exception: call?.timeOut(), inboxes: call?.seenCommits() });
     call?.abort();
     this.#calls.delete(id);
   }

@@ -146,7 +146,7 @@ async function once(transaction, consumer, message, { schema = "holdfast", doneA
     if (typeof answer !== "boolean") return answer;
     // Prisma hides its connection, but makes an object for each transaction.
     const about = client.driver ? { watched: watchRecords(client.driver) } : { transaction: client.cannotReadProcedures ? transaction : undefined };
-    return noteAnswer(message, answer, { ...about, doneAtCommit });
+    return noteAnswer(message, answer, { ...about, doneAtCommit, record: JSON.stringify([schema, consumer, asKey("the id", id)]) });
   });
   // An unreadable answer must not count as "duplicate", which would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");

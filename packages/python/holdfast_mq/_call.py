@@ -17,6 +17,7 @@ from ._body import encode
 from ._commits import CallWrites, expect_commits
 from ._errors import coroutine_frames, thread_frames, timeout_at
 from ._hooks import ErrorKept, Hooks, Middleware, call_hook, is_async
+from ._inbox_use import Report
 from ._masking import Submit
 from ._message import Message
 from ._routing import Queue
@@ -42,6 +43,7 @@ class Call:
         self._offload = offload or self._handler.threads.run  # app.test passes its own, to stay in the test's thread
         self._undecoded: dict[Message, Result] = {}  # the failures of the messages that could not be decoded
         self._results: dict[Message, Result] = {}  # what the handler has returned, or the error of the whole call
+        self._writes = CallWrites()
         self._thread_id = 0
         self._awaits_thread = False  # a plain handler is running, in the thread _thread_id
         self._timed_out = False
@@ -59,18 +61,20 @@ class Call:
             loop_middleware = [middleware for middleware in loop_middleware if middleware.is_async]
         sensitive = bool(self._queue.settings.get("sensitive_keys"))  # the messages may carry secrets
         # The handler may write to the inbox (a table of handled ids) and the outbox (a table of messages to publish).
-        # expect_commits collects those writes in this object, and raises if one was silently rolled back.
-        writes = CallWrites()
+        # expect_commits collects those writes, and raises if one was silently rolled back.
         try:
-            with own_sentry_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages, writes):
+            with own_sentry_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages, self._writes):
                 await self._call_inside_middleware(loop_middleware)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))
         results = [self._finish(message) for message in self._messages]
-        results = writes.with_inbox_reports(self._messages, results)
         if self._hooks.after_message:
             await self._run_after_message_hooks()
-        return results
+        return self._writes.with_inbox_reports(self._messages, results)  # last, because a hook may end a transaction
+
+    def seen_commits(self) -> list[Report]:
+        """Returns what the binary must know of the inbox if this call never ends."""
+        return self._writes.inbox.reports(self._messages, is_running=True)
 
     def interrupt(self, task: asyncio.Task[None]) -> TimeoutError:
         """Marks the call as timed out, and returns an error whose traceback shows where the handler is.

@@ -47,10 +47,16 @@ def current_messages() -> Sequence[Message]:
     return writes.messages if writes else ()
 
 
-def note_published() -> None:
-    """Tells the running handler's call, if there is one, that app.publish has sent a message."""
+def note_publishing() -> None:
+    """Tells the running handler's call, if there is one, that app.publish has begun to send a message."""
     if writes := _current_writes.get():
-        writes.inbox.has_published = True
+        writes.inbox.publishes_begun += 1
+
+
+def note_published() -> None:
+    """Tells that call that the broker has confirmed one."""
+    if writes := _current_writes.get():
+        writes.inbox.publishes_confirmed += 1
 
 
 @contextmanager
@@ -134,8 +140,16 @@ class Record(Write):
     def is_open(self) -> bool:
         return not self.is_committed and self.transaction is not None and self.transaction.is_open()
 
-    def is_rolled_back(self) -> bool:
-        return not self.is_committed and self.transaction is not None and not self.transaction.is_open()
+    def fact(self) -> str:
+        """Returns what has become of it, as a field of the report to the binary."""
+        if self.is_new and not self.is_committed and self.transaction is not None:
+            if not self.transaction.is_open() and not self.transaction.may_have_effect():
+                return "rolled_back"
+            if self.transaction.is_open() and self.transaction.is_outermost:
+                return "open"
+        if self.done_at_commit:
+            return "done_at_commit"
+        return "new" if self.is_new else "duplicate"
 
 
 def _message_with(message_id: object) -> Message | None:

@@ -59,7 +59,8 @@ def watched(connection: Any) -> Transaction | None:
     transaction = watcher.transaction
     blocks = getattr(watcher.connection, "atomic_blocks", [])  # Django keeps this one list up to date
     outermost = next((block for block in blocks if not getattr(block, "_from_testcase", False)), None)
-    return Transaction(transaction, lambda: watcher.transaction is transaction and outermost in blocks)
+    is_in_test = bool(blocks) and outermost is not blocks[0]
+    return Transaction(transaction, lambda: watcher.transaction is transaction and outermost in blocks, lambda: is_in_test, is_outermost=not is_in_test)
 
 
 def _watcher_of(connection: Any) -> _Watcher:

@@ -72,6 +72,8 @@ class Message:
     _writes: Any = field(default=None, init=False, repr=False)
     # A person wants its work repeated, so `once` calls it new although it has a record.
     _run_again: bool = field(default=False, init=False, repr=False)
+    # The type that the inbox compares, which the binary chooses. None if a test has made the message.
+    _inbox_type: str | None = field(default=None, init=False, repr=False)
 
     def publish(
         self,
@@ -109,7 +111,8 @@ class Message:
         if self._writes is not None and self._writes.inbox.has_open_record(self):
             raise RuntimeError(
                 "message.publish would send only after the commit of the inbox's record, and if that failed, the retry would be a duplicate: "
-                "add the message to the outbox with add_to_outbox, or publish after the transaction, also for a duplicate"
+                "add the message to the outbox with add_to_outbox, or publish after the transaction, also for a duplicate, "
+                "and give once done_at_commit=True"
             )
         publication = new_publication(
             body,

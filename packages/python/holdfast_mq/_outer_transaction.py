@@ -107,7 +107,7 @@ class OuterTransaction:
         return True
 
     def watched(self) -> Transaction | None:
-        return _sqlalchemy.watched(self._transaction)
+        return _sqlalchemy.watched(self._transaction, self._connection)
 
     def _note_rollback(self, *_: Any) -> None:
         """Handles a rollback to a savepoint. self._records has already seen it, and lowered its depth.

@@ -35,8 +35,7 @@ def place_of(message: object) -> Place | None:
 
 
 def _type_of(message: Message) -> str:
-    """Returns the type, or else the routing key. A key that only repeats the queue's name does not count."""
-    return message.type or ("" if message.key == message.queue else message.key)
+    return (message.type or message.key) if message._inbox_type is None else message._inbox_type
 
 
 def _common_text(values: Iterable[object]) -> str:

@@ -8,12 +8,14 @@ import json
 import os
 import traceback
 from base64 import b64decode, b64encode
+from collections.abc import Sequence
 from dataclasses import fields
 from datetime import timedelta
 from typing import Any
 
 from ._errors import MAX_CAUSES, error_text, program_traceback, traceback_text
 from ._http import http_answer
+from ._inbox_use import Report
 from ._message import Message, Parked, Publication
 from ._settings import StoreSettings
 from ._verdicts import Result, Verdict, deciding_error
@@ -46,6 +48,7 @@ def read_message(request: dict[str, Any]) -> Message:
     copied = {name: value for name, value in request.items() if name in _COPIED_FIELDS}
     message = Message(id=request.get("message_id", ""), body=b64decode(request["body"]), **copied)
     message._run_again = request.get("run_again", False)
+    message._inbox_type = request.get("inbox_type", "")
     return message
 
 
@@ -56,9 +59,11 @@ def read_parked(data: dict[str, Any]) -> Parked:
     return Parked(message=message, reason=data.get("reason", ""), error=data.get("error", ""))
 
 
-def cancelled_line(call_id: str, error: BaseException | None) -> bytes:
+def cancelled_line(call_id: str, error: BaseException | None, inboxes: Sequence[Report] = ()) -> bytes:
     """Answers the binary's cancellation of a call that has timed out. error shows where the handler was."""
     line: dict[str, Any] = {"cancelled": call_id}
+    if any(inboxes):
+        line["inboxes"] = inboxes
     if error is not None:
         line["exception"] = _exception(error, causes_left=0)
     return json.dumps(line).encode()

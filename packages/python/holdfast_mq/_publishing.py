@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from uuid import uuid4
 
-from ._commits import note_published
+from ._commits import note_published, note_publishing
 from ._message import Publication, new_publication
 from ._protocol import publication_entry
 from ._requests import Answer, Request
@@ -58,6 +58,7 @@ def publication_with_id(body: object, options: PublishOptions) -> Publication:
 
 
 def send_request(publication: Publication, seconds: float) -> Request:
+    note_publishing()
     entry = {name: value for name, value in publication_entry(publication).items() if value != ""}
     request = Request("send", message=entry, declare=publication.declare, timeout=seconds)
     if len(request.line) >= _MAX_LINE_BYTES:

@@ -157,13 +157,13 @@ class Sidecar:
             del self._calls[ids[0]]
 
     def _cancel(self, call_id: str) -> None:
-        """Interrupts a call that has timed out, and tells the binary where its handler was."""
+        """Interrupts a call that has timed out, and tells the binary where its handler was, and what it has committed."""
         if call_id not in self._calls:
             self._process.send_now(cancelled_line(call_id, error=None))  # it has ended meanwhile
             return
         call, task = self._calls[call_id]
         error = call.interrupt(task)  # a TimeoutError with the handler's present stack
-        self._process.send_now(cancelled_line(call_id, error))
+        self._process.send_now(cancelled_line(call_id, error, call.seen_commits()))
         call.log_timeout(error, self._submit_mask_request)
 
     async def _check(self, check_id: str) -> None:

@@ -50,15 +50,14 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
     body, add the event's type to it. If the inbox has the id from another queue or type, this raises Hold, with the
     commands that declare whether the two do the same work.
 
-    If the handler fails after the commit, and its retry finds only duplicates and publishes nothing, the message is
-    parked as possibly half done. Pass done_at_commit=True if the work after the commit may be skipped, or is also
-    done for a duplicate.
+    If the handler fails or times out after the commit, and its retry finds only duplicates, the message is parked as
+    possibly half done. It is not if publishing had failed, and the retry publishes. Pass done_at_commit=True if the work
+    after the commit may be skipped, or is also done for a duplicate.
 
-    Catch a database's error outside the transaction, or around a savepoint. With Django and SQLAlchemy, the message fails
-    if its transaction was rolled back without an exception. A rollback that you choose, or a session that you close
-    without a commit, leaves it done. Import this package after SQLAlchemy, so that it sees earlier deadlocks too. With
-    Django in an executor, pass the message and not an id, or a rollback is only logged. The package cannot see a plain
-    driver's commit: see examples/python/transactions.py.
+    Catch a database's error outside the transaction, or around a savepoint. With Django and SQLAlchemy, a call fails if
+    it returns after its records were rolled back, even on purpose, or if its session has not committed. Raise Discard to
+    drop a message. Import this package after SQLAlchemy, so that it sees earlier deadlocks too. With Django in an
+    executor, pass the message and not an id, or a rollback is only logged. The package cannot see a plain driver's commit.
 
     On MySQL, schema is the tables' prefix without its "_". It raises Outage if the database needs holdfast migrate.
     """

@@ -14,7 +14,7 @@ import inspect
 import sys
 from functools import cache
 from typing import Any
-from weakref import WeakSet, ref
+from weakref import WeakKeyDictionary, WeakSet, ref
 
 from . import _mysql, _records
 from ._commits import ROLLED_BACK, Write
@@ -24,6 +24,7 @@ _watched_connections: WeakSet[Any] = WeakSet()  # connections whose commits go t
 _used: WeakSet[Any] = WeakSet()  # transactions that have written to the inbox or the outbox
 _had_error: WeakSet[Any] = WeakSet()  # transactions in which a statement has failed
 _ended_by_mysql: WeakSet[Any] = WeakSet()  # transactions that MySQL has rolled back
+_last_commits: WeakKeyDictionary[Any, _LastCommit] = WeakKeyDictionary()  # by session or connection
 
 
 def dialect_of(transaction: Any) -> Any:
@@ -77,15 +78,49 @@ def follow_record(owner: Any, connection: Any, record: Write) -> Transaction | N
     session = owner() if hasattr(owner, "session_factory") else owner  # a scoped_session gives its current one
     session = getattr(session, "sync_session", session)
     is_session = hasattr(session, "get_bind") and hasattr(session, "get_transaction")
-    return watched((session if is_session else connection).get_transaction())
+    if not is_session:
+        return watched(connection.get_transaction(), connection, _LastCommit.of(connection, "commit"))
+    # A session that is bound to an engine has begun the connection's transaction itself.
+    is_outermost = bind_of(session) is not connection
+    return watched(session.get_transaction(), connection, _LastCommit.of(session, "before_commit"), is_outermost=is_outermost)
 
 
-def watched(transaction: Any) -> Transaction | None:
+class _LastCommit:
+    """Knows which transaction a session or a connection has committed last."""
+
+    transaction: object = None  # a weak reference
+
+    @staticmethod
+    def of(owner: Any, commit_event: str) -> _LastCommit:
+        from sqlalchemy import event
+
+        if owner not in _last_commits:
+            _last_commits[owner] = _LastCommit()
+            event.listen(owner, commit_event, _last_commits[owner]._note)
+        return _last_commits[owner]
+
+    def _note(self, owner: Any) -> None:
+        self.transaction = ref(owner.get_transaction())
+
+
+def watched(transaction: Any, connection: Any, last_commit: _LastCommit | None = None, *, is_outermost: bool = False) -> Transaction | None:
     """Describes a transaction of a session or a connection, without keeping that alive."""
-    if transaction is None:
+    root = connection.get_transaction()
+    if transaction is None or root is None:
         return None
-    weak = ref(transaction)  # the same object for each call with this transaction
-    return Transaction(weak, lambda: bool(getattr(weak(), "is_active", False)))
+    weak, weak_root = ref(transaction), ref(root)  # the same objects for each call with this transaction
+    last = last_commit or _LastCommit()
+    earlier = last.transaction
+
+    def may_have_effect() -> bool:
+        has_gone_on = last.transaction is not earlier and last.transaction is not weak
+        return has_gone_on or (not is_outermost and _is_active(weak_root()))
+
+    return Transaction(weak, lambda: _is_active(weak()), may_have_effect, is_outermost)
+
+
+def _is_active(transaction: Any) -> bool:
+    return bool(getattr(transaction, "is_active", False))
 
 
 def guard(connection: Any) -> None:

@@ -58,6 +58,8 @@ class HandlerTest:
             (result,) = await Call(self.queue, _for_tests(self.hooks), [self.message], offload).run()
             outcome = outcomes.ask(self.command, self.settings, self._line(result))
             reason = outcome.get("reason", "")
+            if result.error is None and "error" in outcome:  # the handler has returned without a commit
+                result = dataclasses.replace(result, error=RuntimeError(outcome["error"]), published=[])
             if outcome["verdict"] in ("park", "malformed"):
                 parked = Parked(message=self.message, reason=reason, error=outcome.get("error", ""))
                 await self._report_parked(parked, offload or _hook_threads.run)

@@ -112,7 +112,7 @@ class Result:
     wait: float = 0  # the seconds until the message runs again
     reason: str = ""  # why it is parked, as in Parked
     _reply_type: str = field(default="", repr=False)  # its content type
-    _inbox: dict[str, bool] = field(default_factory=dict, repr=False, compare=False)  # see _inbox_use.py
+    _inbox: dict[str, object] = field(default_factory=dict, repr=False, compare=False)  # see _inbox_use.py
 
 
 def _word_of(error: BaseException) -> Word:

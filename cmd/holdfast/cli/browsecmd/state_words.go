@@ -59,6 +59,8 @@ func reasonText(m *broker.Stored, reason broker.Reason) string {
 		return " by hand"
 	case reason == broker.ReasonVerdict:
 		return " by the handler"
+	case reason == broker.ReasonHalfDone:
+		return " as " + broker.HalfDoneType
 	case reason == broker.ReasonExhausted:
 		return ""
 	}

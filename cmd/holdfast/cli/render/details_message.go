@@ -75,7 +75,7 @@ func foldLongTrace(text string) string {
 // an earlier failure.
 func writtenHeaderValues(e triage.Entry) map[string]any {
 	return map[string]any{
-		broker.HeaderID: e.ID, broker.HeaderAttempt: e.Attempt, broker.HeaderLap: e.Lap, broker.HeaderCrashes: e.Crashes, broker.HeaderReason: e.Reason,
+		broker.HeaderID: e.ID, broker.HeaderAttempt: e.Attempt, broker.HeaderLap: e.Lap, broker.HeaderCrashes: e.Crashes, broker.HeaderReason: e.Reason.InHeader(),
 		broker.HeaderType: e.ErrorType, broker.HeaderQueue: e.OriginQueue, broker.HeaderExchange: e.Exchange, broker.HeaderKey: e.Key,
 		broker.HeaderFirstError: strings.TrimSpace(e.FirstError), broker.HeaderFailures: e.Failures, broker.HeaderHost: e.Host, broker.HeaderRelease: e.Release,
 		broker.HeaderReplays: e.Replays, broker.HeaderReplayID: e.ReplayID,

@@ -47,6 +47,9 @@ func (c *call) encode() {
 	c.request = req.encode()
 }
 
+// mayHaveRun reports whether the service may have got this message before.
+func (c *call) mayHaveRun() bool { return c.repeated || c.message.Redelivered || c.message.Try > 1 }
+
 // Bytes implements [batching.Call].
 func (c *call) Bytes() int { return len(c.message.Body) }
 
@@ -64,6 +67,9 @@ type callResult struct {
 // messages attached to the verdict. A failure in a batch is marked as shared, since another message may have caused it.
 func (c *call) outcome(resp *workerResponse, sendsReplies bool, publisher *Publisher) (*holdfast.Reply, error) {
 	reply, err := resp.result(c.message, sendsReplies)
+	if uncommitted := resp.Inbox.use(c.shared).Uncommitted(); uncommitted != nil && err == nil {
+		err = retry.outcome(uncommitted, noWait) // here already, so that nothing is published about work that is not done
+	}
 	if err != nil && c.shared {
 		return nil, &batching.SharedError{Err: err}
 	}
@@ -73,7 +79,11 @@ func (c *call) outcome(resp *workerResponse, sendsReplies bool, publisher *Publi
 	err = publisher.publish(c.ctx, c.message, resp.Publications)
 	c.publishFailed = err != nil
 	if err != nil {
+		handlercall.MemoOf(c.ctx).AddInboxUse(handlercall.PublishFailed)
 		return nil, err
+	}
+	if len(resp.Publications) > 0 {
+		handlercall.MemoOf(c.ctx).AddInboxUse(handlercall.Published)
 	}
 	return reply, nil
 }

@@ -14,6 +14,10 @@ import (
 // stuckAfter is how long a program may take to confirm a cancellation. After that it counts as stuck, and is ended.
 const stuckAfter = 10 * time.Second
 
+// confirmWaitAtStop is how long a stop waits for that confirmation, which says whether the handler has committed. The
+// consumer gives a cancelled handler only a little longer.
+const confirmWaitAtStop = 200 * time.Millisecond
+
 // After its cancellation, an invocation gets the queue's timeout once more to end, within these bounds. If it still
 // runs then, it counts as hung.
 const (
@@ -33,6 +37,7 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	p.mu.Unlock()
 	defer p.abandon(inv)
 	if errors.Is(why, context.Canceled) { // the sidecar stops, and its grace period is over
+		p.awaitConfirmation(inv, confirmed, confirmWaitAtStop)
 		return
 	}
 	// The goroutine can outlive this function. It goes on waiting if ctx ends first. If the invocation hangs, it also
@@ -59,24 +64,40 @@ func (p *Program) cancel(ctx context.Context, inv *invocation, why error) {
 	}
 }
 
+// confirmCancel takes the program's confirmation. The call may never end, so the consumer learns of its commits now.
 func (p *Program) confirmCancel(resp *programInput) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if inv := p.cancels[resp.Cancelled]; inv != nil {
-		inv.stack = resp.Exception
-		inv.confirm()
-		delete(p.cancels, resp.Cancelled)
+	inv := p.cancels[resp.Cancelled]
+	if inv == nil {
+		return
 	}
+	for i, id := range inv.ids {
+		if c, isPending := p.pending[id]; isPending && i < len(resp.Inboxes) {
+			c.reportInboxUse(resp.Inboxes[i])
+		}
+	}
+	inv.stack = resp.Exception
+	inv.confirm()
+	delete(p.cancels, resp.Cancelled)
+}
+
+// awaitConfirmation reports whether the program has confirmed a cancellation in time, or need not do so any more.
+func (p *Program) awaitConfirmation(inv *invocation, confirmed <-chan struct{}, within time.Duration) bool {
+	select {
+	case <-confirmed:
+	case <-inv.answered:
+	case <-p.ended:
+	case <-time.After(within):
+		return false
+	}
+	return true
 }
 
 // awaitCancelled first waits for the program to confirm the cancellation, and ends a program that does not. Then it
 // waits for the invocation to end, and reports whether that hangs instead.
 func (p *Program) awaitCancelled(inv *invocation, confirmed <-chan struct{}) (hangs bool) {
-	select {
-	case <-confirmed:
-	case <-inv.answered:
-	case <-p.ended:
-	case <-time.After(p.untilOtherQueuesTimeOut(inv) + stuckAfter):
+	if !p.awaitConfirmation(inv, confirmed, p.untilOtherQueuesTimeOut(inv)+stuckAfter) {
 		p.End(ErrProgramStuck)
 	}
 	hangsAfter := min(max(inv.queue.cfg.Timeout, minHangsAfter), maxHangsAfter)

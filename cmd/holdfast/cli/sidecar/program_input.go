@@ -17,6 +17,9 @@ type programInput struct {
 	Health    string `json:"health"`    // asks for the sidecar's health; the answer repeats this id
 	Checked   string `json:"checked"`   // answers the health check with this id; it has failed if Error is set
 
+	// Inboxes comes with Cancelled, and has an entry for each message of the call, with the commits that were seen so far.
+	Inboxes []inboxReport `json:"inboxes"`
+
 	// Send asks to publish Message now. The answer repeats this id.
 	Send    string            `json:"send"`
 	Message workerPublication `json:"message"`

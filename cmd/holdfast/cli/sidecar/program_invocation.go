@@ -98,7 +98,9 @@ func (p *Program) deliver(resp *workerResponse) {
 		<-c.invocation.queue.slots
 		close(c.invocation.answered)
 	}
-	if !c.invocation.abandoned {
+	if c.invocation.abandoned {
+		c.invocation.queue.late.add(c.call, resp)
+	} else {
 		c.giveResult(resp)
 	}
 }
@@ -106,7 +108,7 @@ func (p *Program) deliver(resp *workerResponse) {
 // giveResult passes resp to the handler that waits for c. After a cancellation, the verdict done still counts, and so
 // may one with DespiteTimeout. Any other is replaced by the reason for the cancellation.
 func (c pendingCall) giveResult(resp *workerResponse) {
-	c.reportInboxUse(resp)
+	c.reportInboxUse(resp.Inbox)
 	stillRuns := c.invocation.abandoned
 	wasCancelled := c.invocation.cancelled != nil
 	switch {

@@ -30,7 +30,7 @@ type outcomeAnswer struct {
 	Verdict verdict         `json:"verdict"`
 	Wait    float64         `json:"wait"` // until the message runs again, in seconds
 	Reason  holdfast.Reason `json:"reason,omitempty"`
-	Error   string          `json:"error,omitempty"` // as in the report of a parked message
+	Error   string          `json:"error,omitempty"` // as in the report of a parked message, or why a done has failed
 }
 
 // AnswerTests takes the place of [Program.Start]. It answers each line with its outcome, until the input ends.
@@ -60,6 +60,7 @@ func (p *Program) AnswerTests(queues map[string]TestedQueue) error {
 
 func (q TestedQueue) outcome(req *outcomeRequest) outcomeAnswer {
 	c := &call{ctx: context.Background(), message: req.message(), result: make(chan callResult, 1)}
+	req.Inbox.Open = false // that may be the test's own transaction
 	inv := new(invocation)
 	if req.TimedOut {
 		inv.cancelled = errTimeout
@@ -73,7 +74,7 @@ func (q TestedQueue) outcome(req *outcomeRequest) outcomeAnswer {
 	}
 	event := q.Consumer.Outcome(c.message, err)
 	answer := outcomeAnswer{Verdict: verdictCarriedOut(said, event), Wait: event.Wait.Seconds(), Reason: event.Reason}
-	if event.Kind == holdfast.EventParked {
+	if event.Kind == holdfast.EventParked || said == done {
 		answer.Error = textWithoutCredentials(event.Err)
 	}
 	return answer

@@ -49,6 +49,7 @@ type ProgramQueue struct {
 	slots      chan struct{}          // a semaphore, with an entry for each running invocation of the program's handler
 	liveness   *programLiveness
 	begun      begunRequests // recent requests that the program has begun, to recognize their redeliveries
+	late       lateVerdicts
 }
 
 // Queue adds a queue, which works until the program has ended.
@@ -106,6 +107,11 @@ func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
 		if err := q.admit(c); err != nil {
 			return nil, err
 		}
+		if c.mayHaveRun() {
+			if resp := q.late.take(c); resp != nil {
+				return c.outcome(resp, q.cfg.Reply, q.cfg.Publisher)
+			}
+		}
 		c.encode()
 		switch result := q.send(c); {
 		case result.response != nil:
@@ -133,8 +139,7 @@ func (q *ProgramQueue) admit(c *call) error {
 	for {
 		var earlierEnded <-chan struct{}
 		var earlierHangs bool
-		mayHaveRun := c.repeated || c.message.Redelivered || c.message.Try > 1
-		if mayHaveRun {
+		if c.mayHaveRun() {
 			earlierEnded, earlierHangs = q.program.findRunningCall(q, c.message)
 		}
 		switch {

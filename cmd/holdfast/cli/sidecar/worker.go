@@ -125,7 +125,7 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		case w.queueFor(c) <- c:
 			result := <-c.result
 			if result.response != nil {
-				c.reportInboxUse(result.response)
+				c.reportInboxUse(result.response.Inbox)
 			}
 			switch {
 			case result.response != nil && result.response.reportsOutage() && c.outages < w.cfg.Processes:

@@ -1,4 +1,4 @@
-"""Ends an atomic block in each way. A call is done only if its payment exists, or if the handler has chosen to roll back."""
+"""Ends an atomic block in each way. A call is done only if its payment exists."""
 
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
@@ -185,7 +185,7 @@ def run_again_in_a_thread_pool(block):
 
 FAILED = [caught_save, caught_value_error, caught_delete, caught_in_an_except_block, caught_in_a_savepoint_of_its_own, caught_with_only_the_outbox, closed, unseen_by_the_wrapper]
 FAILED += [caught_in_bulk_create, caught_after_a_chosen_rollback, caught_in_a_thread_pool, unseen_after_a_later_savepoint]
-CHOSEN = [savepoint_rollback, set_rollback, set_rollback_after_a_savepoint, set_rollback_after_an_error, own_exception, caught_outside, caught_outside_its_savepoint]
+FAILED += [savepoint_rollback, set_rollback, set_rollback_after_a_savepoint, set_rollback_after_an_error, own_exception, caught_outside, caught_outside_its_savepoint]
 COMMITTED = [caught_around_a_savepoint, run_again, run_again_in_a_thread_pool]
 
 
@@ -202,7 +202,7 @@ def check(order, handle, verdict, payments, middleware=None):
 
 by_cursor(connection, "SELECT 1")
 assert not connection.execute_wrappers, "the import has changed a connection"
-for order, handle in enumerate(FAILED + CHOSEN + COMMITTED):
+for order, handle in enumerate(FAILED + COMMITTED):
     check(order, handle, "retry" if handle in FAILED else "done", int(handle in COMMITTED))
 assert "rollback" not in vars(django.db.connections["default"])
 
@@ -264,7 +264,8 @@ late_app.handler("orders")(publishes_in_and_after_its_block)
 test_case = transaction.atomic()
 test_case._from_testcase = True  # as Django's TestCase marks its blocks, which never commit
 with test_case:
-    assert [each.body for each in late_app.test("orders", 103).published] == [b"late"]
+    late = late_app.test("orders", 103)
+    assert (late.verdict, [each.body for each in late.published]) == ("done", [b"late"])
     transaction.set_rollback(True)
 
 

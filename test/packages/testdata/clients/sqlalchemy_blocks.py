@@ -4,6 +4,7 @@ import asyncio
 import unittest
 from contextlib import suppress
 from itertools import count
+from unittest.mock import ANY
 
 from clients import ON_MYSQL, url_for
 from holdfast_mq import (
@@ -315,15 +316,13 @@ class InboxReports(Case):
 
         for handle in plain, with_a_bare_id, awaited, unanswered_commit:
             with self.subTest(handle):
-                self.assertEqual(deliver(handle, next(orders))._inbox, {"new": True, "whole_batch": True})
+                self.assertEqual(deliver(handle, next(orders))._inbox, {"record": ANY, "new": True, "whole_batch": True})
 
     def test_a_rollback_is_seen(self):
         def rolled_back(order, message):
             with orm.Session(engine) as session:
                 once(session, "billing", message)
                 session.rollback()
-                pay(session, order)
-                session.commit()
                 fail_at_first(message)
 
         def rolled_back_to_a_savepoint(order, message):
@@ -340,7 +339,18 @@ class InboxReports(Case):
 
         for handle in rolled_back, rolled_back_to_a_savepoint, in_atomic_session:
             with self.subTest(handle):
-                self.assertEqual(deliver(handle, next(orders))._inbox, {"rolled_back": True, "whole_batch": True})
+                self.assertEqual(deliver(handle, next(orders))._inbox, {"record": ANY, "rolled_back": True, "whole_batch": True})
+
+    def test_work_that_is_committed_after_a_helpers_rollback_is_not_repeated(self):
+        def handle(order, message):
+            with orm.Session(engine) as session:
+                if once(session, "billing", message):
+                    get_or_create(session)
+                    pay(session, order)
+                    session.commit()
+
+        order = next(orders)
+        self.assertEqual((deliver(handle, order).verdict, stored(order)["payments"]), ("done", 1))
 
     def test_publishing_after_the_block_works_inside_a_fixtures_transaction(self):
         with engine.connect() as connection, connection.begin() as fixture:
@@ -355,7 +365,7 @@ class InboxReports(Case):
                     message.publish("late", queue="receipts")
 
                 result = deliver(handle, next(orders))
-                self.assertEqual((result.error, [each.body for each in result.published]), (None, [b"late"]))
+                self.assertEqual((result.verdict, [each.body for each in result.published]), ("done", [b"late"]))
             fixture.rollback()
 
 

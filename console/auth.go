@@ -107,7 +107,8 @@ func digest(secret string) string {
 func (a *authenticator) authenticateConfiguredToken(secretDigest string) (*principal, error) {
 	for _, t := range a.Tokens {
 		if digest(t.Secret) == secretDigest {
-			return &principal{Name: t.Name, Via: viaToken, Permissions: []Permission{t.Permission}}, nil
+			peopleSignIn := a.OIDC != nil || a.Proxy != nil
+			return &principal{Name: t.Name, Via: viaToken, Permissions: []Permission{t.Permission}, noPerson: peopleSignIn && !t.CountsAsPerson}, nil
 		}
 	}
 	return nil, errSignIn
@@ -126,6 +127,8 @@ type principal struct {
 
 	domain string         // of the verified email address
 	token  *personalToken // nil unless they have sent a personal token
+
+	noPerson bool // see [Token].CountsAsPerson; also for a session or a personal token that was made with such a token
 }
 
 // The ways to sign in.

@@ -91,6 +91,10 @@ type Token struct {
 	Name   string // for the audit log
 	Secret string // at least 24 characters
 	Permission
+
+	// CountsAsPerson lets the token ask for approvals and give them, although people sign in through OIDC or a proxy.
+	// Whoever has such a token and a sign-in can approve their own plans. Without OIDC and a proxy, every token counts.
+	CountsAsPerson bool
 }
 
 // Grant gives a permission to some people. The user * is everybody who can sign in, and *@example.com is everybody with

@@ -185,7 +185,7 @@ func (c *console) whomToAsk() string { return cmp.Or(c.Access.Ask, "whoever runs
 
 // whoAndWhy returns the user's name and the reason that they have given, for the audit log.
 func (rc *requestContext) whoAndWhy() failures.Act {
-	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.params.text("why"))}
+	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.params.text("why")), NoPerson: rc.user.noPerson}
 }
 
 // params reads the parameters of a request. Its methods return no error: they return a zero value, and record the error

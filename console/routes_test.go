@@ -190,10 +190,10 @@ func TestInvalidAccessIsRejected(t *testing.T) {
 	reader := Permission{Role: Reader}
 	all, long := []Grant{{Users: []string{"*"}, Permission: reader}}, secretOf("s3cret")
 	for says, a := range map[string]Access{
-		"at least 24":        {Tokens: []Token{{"a", "s3cret", reader}}},
-		"secret of its own":  {Tokens: []Token{{"a", long, reader}, {"b", long, reader}}},
-		"name of its own":    {Tokens: []Token{{"Holdfast", long, reader}}},
-		"needs a role":       {Tokens: []Token{{"a", long, Permission{}}}},
+		"at least 24":        {Tokens: []Token{{Name: "a", Secret: "s3cret", Permission: reader}}},
+		"secret of its own":  {Tokens: []Token{{Name: "a", Secret: long, Permission: reader}, {Name: "b", Secret: long, Permission: reader}}},
+		"name of its own":    {Tokens: []Token{{Name: "Holdfast", Secret: long, Permission: reader}}},
+		"needs a role":       {Tokens: []Token{{Name: "a", Secret: long, Permission: Permission{}}}},
 		"configure one":      {Grants: all},
 		"add a grant":        {Proxy: &Proxy{From: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, UserHeader: "U"}},
 		"at every address":   {Grants: all, Proxy: &Proxy{From: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}, UserHeader: "U"}},

@@ -19,6 +19,10 @@ import (
 type Act struct {
 	By  string
 	Why string
+
+	// NoPerson says that By may be a second name of somebody, as that of a shared token is. Such an actor can neither ask
+	// for an approval nor give one.
+	NoPerson bool
 }
 
 // systemAct is the actor of everything that the store does on its own.

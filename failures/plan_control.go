@@ -69,12 +69,21 @@ func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stage
 		if !oneOf(p.Stage, stages...) {
 			return errorf(ErrConflict, "you cannot %s plan %d, because its stage is %q", verb, id, p.Stage)
 		}
+		wasAsked := p.Stage == Asked
 		if err := do(t, p); err != nil {
 			return err
+		}
+		if asks := p.Stage == Asked && !wasAsked; asks && by.NoPerson { // its owner could then approve the plan
+			return errNoPerson(by, "ask for the approval of", id)
 		}
 		p.save(t)
 		return nil
 	})
+}
+
+func errNoPerson(by Act, verb string, id int64) error {
+	return errorf(ErrConflict, "an approval needs two people, and the token %q does not count as one. Sign in as yourself to %s plan %d, "+
+		"or give that token counts_as_person: true in serve's file", by.By, verb, id)
 }
 
 // Start starts a plan, or continues one that is paused or has stopped. A replay then begins its [Trial] again. If the
@@ -133,6 +142,8 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) error {
 	return ps.change(ctx, id, by, "approve", []Stage{Asked}, func(t *tx, p *planRecord) error {
 		switch {
+		case by.NoPerson:
+			return errNoPerson(by, "approve", id)
 		case strings.EqualFold(by.By, p.Author) || strings.EqualFold(by.By, p.Starter):
 			return errorf(ErrConflict, "you have made or started plan %d, so somebody else must approve it", id)
 		case hash != p.Hash:

@@ -273,6 +273,9 @@ func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]stri
 				readPermission(entry, &t.Permission, settings.Fields{ // under console.tokens[]
 					// The token's name, which the audit log shows.
 					"name": func(v settings.Value) { t.Name = v.Text() },
+					// With `true`, the token may ask for approvals and give them, although people sign in through `oidc` or
+					// `proxy`. Whoever has both the token and a sign-in can then approve their own plans.
+					"counts_as_person": func(v settings.Value) { t.CountsAsPerson = v.Bool() },
 					// The token itself, as a secret of at least 24 characters.
 					"secret": func(v settings.Value) {
 						t.Secret = v.Secret()

@@ -381,20 +381,14 @@ func permittedSourceTest(rc *requestContext, role Role) func(failures.Source) bo
 	if slices.Contains(grantedPatterns, "*") {
 		return nil
 	}
-	byPattern := rc.Store.Within(grantedPatterns...)
-	ownTeams := rc.user.teams(role)
-
-	// A queue can have several spellings, such as a short and a full name. A grant or a team that names it exactly may
-	// use any of them. Loading the spellings takes a transaction, so it is skipped if there are only wildcard patterns.
-	exactNames := slices.DeleteFunc(slices.Clone(grantedPatterns), func(name string) bool { return strings.ContainsAny(name, "*?") })
-	teamsHaveExactNames := len(ownTeams) > 0 && len(rc.teams.ExactNames()) > 0
-	var spellings resolve.Table
-	if len(exactNames) > 0 || teamsHaveExactNames {
-		spellings = rc.queueSpellings()
+	var patterns []resolve.Pattern
+	for _, text := range grantedPatterns {
+		patterns = append(patterns, resolve.NewPattern(text))
 	}
+	ownTeams := rc.user.teams(role)
+	spellings := rc.queueSpellings()
 	return func(source failures.Source) bool {
-		namesSource := func(name string) bool { return spellings.Means(source.Broker, name, source.Queue) }
-		if byPattern.HasSource(source) || slices.ContainsFunc(exactNames, namesSource) {
+		if spellings.MatchesAny(source.Broker, patterns, source.Queue) {
 			return true
 		}
 		return len(ownTeams) > 0 && slices.Contains(ownTeams, rc.teams.Of(spellings, source.Broker, source.Queue))

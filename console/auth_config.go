@@ -79,7 +79,7 @@ type Access struct {
 
 // Permission is a role for some source queues, which are the queues that services consume. It covers either those that
 // Team owns, or those on any broker whose names match Queues, where * and ? are wildcards. With neither, it covers all
-// queues.
+// queues. A queue matches by the name that its service uses, also where the broker gives it another.
 type Permission struct {
 	Role   Role     `json:"role"`
 	Queues []string `json:"queues,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 func TestACardWithoutAnErrorHasALeadByRoleAndMask(t *testing.T) {
@@ -49,7 +50,7 @@ func TestACardWithoutAnErrorHasALeadByRoleAndMask(t *testing.T) {
 
 func TestACardDoesNotSumUpACopyOfAHiddenValue(t *testing.T) {
 	s := newReplaySite(t)
-	s.must(s.store.SetPolicy(t.Context(), failures.Policy{Hide: failures.Hiding{Fields: []string{"diagnosis"}}}, tester))
+	s.must(policytest.Weaken(t.Context(), s.store, failures.Policy{Hide: failures.Hiding{Fields: []string{"diagnosis"}}}, tester))
 	s.body = `{"order":%d,"diagnosis":"leukemia","type":"leukemia","step":"signoff"}`
 	s.fail(4, broker.ReasonExhausted, fingerprint.NoError+"rejected, from orders")
 	s.awaitCounts(4, 0)

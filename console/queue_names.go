@@ -31,13 +31,16 @@ func (rc *requestContext) queueSpellings() resolve.Table {
 }
 
 // loadSpellings returns the cached spellings, or reads them again. While the store does not answer, it returns the last
-// result, so that grants and teams keep their queues. If there is none, it returns an empty table.
+// result, so that grants and teams keep their queues. If there is none, it returns a table without spellings.
 func (rc *requestContext) loadSpellings() resolve.Table {
 	last := rc.cachedSpellings.Load()
 	if last != nil && time.Since(last.at) < reuseSpellingsFor {
 		return last.table
 	}
 	table, err := spellings.Load(rc.ctx, rc.Store)
+	for _, b := range rc.Brokers { // a page may come before serve has stored this, and must not go to the wrong team
+		table[b.Name], _ = table.Updated(b.Name, b.Driver)
+	}
 	if err == nil {
 		rc.cachedSpellings.Store(&loadedSpellings{table: table, at: time.Now()})
 	} else if last != nil {
@@ -46,12 +49,8 @@ func (rc *requestContext) loadSpellings() resolve.Table {
 	return table
 }
 
-// teamOf returns the team that owns a queue, or "". It loads the spellings only if a team's filter has an exact name,
-// since patterns do not use them.
+// teamOf returns the team that owns a queue, or "".
 func (rc *requestContext) teamOf(broker, queue string) string {
-	if len(rc.teams.ExactNames()) == 0 {
-		return rc.teams.Of(nil, broker, queue)
-	}
 	return rc.teams.Of(rc.queueSpellings(), broker, queue)
 }
 

@@ -87,7 +87,7 @@ func newSpelledSite(t *testing.T, access Access) *teamSite {
 	t.Cleanup(running.Wait)
 	testenv.Eventually(t, time.Minute, "serve has looked up the names", func() bool {
 		names, err := spellings.Load(t.Context(), s.store)
-		return err == nil && len(names) == 2
+		return err == nil && len(names["pubsub"].Resolved) > 0
 	})
 	s.handler, err = Handler(Config{Store: s.store, Access: access})
 	s.must(err)
@@ -111,7 +111,7 @@ func TestAFilter_takes_each_spelling_on_its_own_broker(t *testing.T) {
 		"queue:shop/orders":  1,
 		"-queue:shop/orders": 62,
 		"queue:mail/orders":  0,
-		"queue:shop/*":       0,
+		"queue:shop/*":       1,
 		`queue:"a,b/audit"`:  16,
 		`queue:"a,b/ads"`:    0, // */ads is no pattern here
 		"queue:visits":       4 + 8,
@@ -155,22 +155,22 @@ func TestAPlan_spares_the_groups_of_a_negated_topic(t *testing.T) {
 	}
 }
 
-func TestTeamsAndGrants_resolve_only_exact_names(t *testing.T) {
+func TestTeamsAndGrants_take_each_spelling_but_no_topic(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		Permission
 		want int
 	}{
 		"grant_of_a_spelling": {Permission{Queues: []string{"shop/orders"}}, 1},
-		"grant_of_a_pattern":  {Permission{Queues: []string{"shop/*"}}, 0},
+		"grant_of_a_pattern":  {Permission{Queues: []string{"shop/*"}}, 1},
 		"grant_of_a_topic":    {Permission{Queues: []string{"visits"}}, 0},
 		"grant_of_a_list":     {Permission{Queues: []string{"a,b/audit", "a,b/ads"}}, 16},
-		"team_of_a_pattern":   {Permission{Team: "pattern"}, 0},
+		"team_of_a_pattern":   {Permission{Team: "pattern"}, 0}, // an earlier team has its queue,
 		"team_of_a_topic":     {Permission{Team: "topic"}, 0},
 		"team_of_a_spelling":  {Permission{Team: "spelling"}, 1},
 	}
 	access := Access{Teams: []failures.Team{
-		{Name: "pattern", Owns: "queue:shop/*"}, {Name: "topic", Owns: "queue:visits"}, {Name: "spelling", Owns: "queue:shop/orders"},
+		{Name: "topic", Owns: "queue:visits"}, {Name: "spelling", Owns: "queue:shop/orders"}, {Name: "pattern", Owns: "queue:shop/*"},
 	}}
 	for name, c := range cases {
 		c.Role = Reader

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
@@ -172,7 +173,7 @@ func TestSecrets_that_a_wildcard_matches_by_another_name_are_only_hidden(t *test
 		t.Errorf("a plan replays %d", n)
 	}
 
-	s.must(s.store.SetPolicy(t.Context(), failures.Policy{}, tester))
+	s.must(policytest.Weaken(t.Context(), s.store, failures.Policy{}, tester))
 	m, err = s.store.Messages.Get(t.Context(), 1)
 	s.must(err)
 	if sensitive.IsHidden(m.Stored) || !strings.Contains(m.Stored.Capture.Error, "swordfish") || replayed() != 2 {
@@ -197,7 +198,7 @@ func TestSecrets_from_before_their_rule_are_hidden_under_each_name(t *testing.T)
 			}
 			awaitFound(1)
 
-			s.must(s.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{pattern}}, tester))
+			s.must(policytest.Weaken(t.Context(), s.store, failures.Policy{SensitiveKeys: []string{pattern}}, tester))
 			awaitFound(0)
 			m, err := s.store.Messages.Get(t.Context(), 1)
 			s.must(err)
@@ -208,7 +209,7 @@ func TestSecrets_from_before_their_rule_are_hidden_under_each_name(t *testing.T)
 				t.Errorf("a plan replays %d", p.Total)
 			}
 
-			s.must(s.store.SetPolicy(t.Context(), failures.Policy{}, tester))
+			s.must(policytest.Weaken(t.Context(), s.store, failures.Policy{}, tester))
 			awaitFound(1)
 			m, err = s.store.Messages.Get(t.Context(), 1)
 			s.must(err)
@@ -230,7 +231,7 @@ func TestSecrets_from_before_their_rule_are_hidden_before_they_are_indexed_again
 	s.must(s.store.CatchUp(t.Context()))
 	before, err := s.store.Messages.Get(t.Context(), 1)
 	s.must(err)
-	s.must(s.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{"queue:orders"}}, tester))
+	s.must(policytest.Weaken(t.Context(), s.store, failures.Policy{SensitiveKeys: []string{"queue:orders"}}, tester))
 	pages := []string{"messages/1", "api/v1/messages/1", "failures/" + before.Group, "api/v1/failures/" + before.Group}
 	s.checkPages(pages...)
 	// Commands know a secret by this error, and then suggest no replay.

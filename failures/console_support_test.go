@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 func TestWithin_has_nothing_of_other_queues(t *testing.T) {
@@ -135,7 +136,7 @@ func TestCopies_of_two_plans_are_reported_as_duplicates(t *testing.T) {
 func TestRetention_stops_warning_of_what_was_dealt_with(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		s.ingestAndGroup(orders("orders", 3)...)
-		must(s, s.SetPolicy(s.ctx, failures.Policy{KeepWaiting: 10 * day}, anna))
+		must(s, policytest.Weaken(s.ctx, s.Store, failures.Policy{KeepWaiting: 10 * day}, anna))
 		s.ageMessages(8 * day)
 		s.ingestAndGroup(orders("orders", 5)...)
 		must(s, s.Prune(s.ctx))

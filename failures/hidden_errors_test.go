@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 func (s *testStore) hide(fields ...string) {
-	must(s, s.SetPolicy(s.ctx, failures.Policy{Hide: failures.Hiding{Fields: fields}}, anna))
+	must(s, policytest.Weaken(s.ctx, s.Store, failures.Policy{Hide: failures.Hiding{Fields: fields}}, anna))
 }
 
 // mentions counts a word in all groups and summaries, and adds the messages that a search for it finds.

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 // aliasBroker also calls the queue orders shop/orders, as Pub/Sub does.
@@ -78,7 +79,7 @@ func TestAlarm_about_dead_letters_that_may_be_secret_advises_no_replay_of_those(
 	for pattern, want := range map[string]string{"queue:orders": "They are secret", "queue:dead": "They are secret", "invite.*": "those that are not secret"} {
 		t.Run(pattern, func(t *testing.T) {
 			s := newIncidentSite(t)
-			check(s.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{pattern}}, onCall))
+			check(policytest.Weaken(t.Context(), s.store, failures.Policy{SensitiveKeys: []string{pattern}}, onCall))
 			s.flow(func() { s.seeDeadLetters("orders", 0) })
 			s.flow(func() { s.seeDeadLetters("orders", 20) })
 			if text := s.heard(&s.hook, "untaken", "over")[0].Text; !strings.Contains(text, want) || strings.Contains(text, "replay them") {

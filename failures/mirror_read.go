@@ -448,9 +448,9 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	if len(brokers) == 0 {
 		return nil, nil, errorf(ErrInvalid, "a mirror needs a broker")
 	}
-	if brokers[0].Policy == nil && s.policy != nil {
+	if brokers[0].Policy == nil && s.config.policy != nil {
 		brokers = slices.Clone(brokers)
-		brokers[0].Policy = s.policy.forMirror()
+		brokers[0].Policy = s.config.policy.forMirror()
 	}
 	m, err := newMirror(ctx, New(copies), brokers)
 	if err != nil {

@@ -60,31 +60,28 @@ type nameFinder struct {
 	hasWarned  bool
 }
 
-// findQueueNames keeps a broker's memo up to date until ctx ends. If each queue of the broker has one spelling, it
-// returns early: it only records whether the broker has topics, which filters need to know.
+// findQueueNames keeps a broker's memo up to date until ctx ends. It returns at once if each queue of the broker has one
+// spelling. The server has then stored all that filters need at its start: see [configuration.apply].
 func (s *Server) findQueueNames(ctx context.Context, b *Broker) {
 	f := &nameFinder{db: s.store.db, broker: b.Name, driver: b.scanner(), tasks: s.tasks, askAgainAt: map[string]time.Time{}}
-	t := task{name: "looking up the names of queues on " + b.Name, broker: b.Name}
 	if f.driver.Tools().OtherSpellings != nil {
-		s.tasks.Repeat(ctx, t, namesPollInterval, f.poll)
-	} else if resolve.HasTopics(f.driver) {
-		_ = s.tasks.RetryUntilDone(ctx, t, func() error { return f.save(ctx, nil) }) // it only fails when ctx ends
+		s.tasks.Repeat(ctx, task{name: "looking up the names of queues on " + b.Name, broker: b.Name}, namesPollInterval, f.poll)
 	}
 }
 
 // poll looks up the names that are due, and saves the answers. If the broker fails, it saves those that it has got.
 func (f *nameFinder) poll(ctx context.Context) error {
 	var due []string
-	var hasMemo bool
+	var isOutdated bool
 	err := f.db.read(ctx, "listing the names of queues", func(t *tx) error {
 		due = f.dueNames(t)
-		_, hasMemo = t.queueNames()[f.broker]
+		_, isOutdated = t.queueNames().Updated(f.broker, f.driver)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if len(due) == 0 && hasMemo {
+	if len(due) == 0 && !isOutdated {
 		return nil
 	}
 	var answers []nameAnswer
@@ -182,32 +179,37 @@ func (a nameAnswer) applyTo(resolved map[string]string) {
 	}
 }
 
-// save adds the answers to the broker's memo, and writes that if it has changed. A new spelling may give stored
-// messages to another team, or make them secret.
+// save adds the answers to the broker's memo, and writes that if it has changed.
 func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 	return f.db.write(ctx, "recording the names of queues", func(t *tx) error {
-		before := t.queueNames()
-		previous, hasMemo := before[f.broker]
-		updated := resolve.NewKnown(f.driver)
-		maps.Copy(updated.Resolved, previous.Resolved)
+		updated, isOutdated := t.queueNames().Updated(f.broker, f.driver)
+		resolved := map[string]string{}
+		maps.Copy(resolved, updated.Resolved)
 		for _, a := range answers {
-			a.applyTo(updated.Resolved)
+			a.applyTo(resolved)
 		}
-		if hasMemo && maps.Equal(updated.Resolved, previous.Resolved) {
-			return nil
-		}
-		delayRetentionIfTeamChanges(t, f.broker, before, resolve.Table{f.broker: updated})
-		setMemo(t, Memo{Kind: storememo.QueueNames, Key: f.broker, Value: t.EncodeRecord(updated), Until: t.Now.Add(keepQueueNames)})
-		t.NextID(counterQueueNames)
-		after := resolve.Table{}
-		maps.Copy(after, before)
-		after[f.broker] = updated
-		secretsChanged := saveSecretsDigest(t, loadPolicy(t), after)
-		if secretsChanged {
-			reindexAfterHidingChange(t, systemAct)
+		if isOutdated || !maps.Equal(resolved, updated.Resolved) {
+			updated = resolve.NewKnown(f.driver)
+			updated.Resolved = resolved
+			saveQueueNames(t, f.broker, updated)
 		}
 		return nil
 	})
+}
+
+// saveQueueNames writes a broker's memo. A new spelling may give stored messages to another team, or make them secret.
+func saveQueueNames(t *tx, brokerName string, updated resolve.Known) {
+	after := resolve.Table{}
+	maps.Copy(after, t.queueNames())
+	after[brokerName] = updated
+	delayRetentionIfTeamChanges(t, brokerName, t.queueNames(), after)
+	setMemo(t, Memo{Kind: storememo.QueueNames, Key: brokerName, Value: t.EncodeRecord(updated), Until: t.Now.Add(keepQueueNames)})
+	t.NextID(counterQueueNames)
+	t.loadedNames, t.loadedRules = after, nil
+	secretsChanged := saveSecretsDigest(t, loadPolicy(t), after)
+	if secretsChanged {
+		reindexAfterHidingChange(t, systemAct)
+	}
 }
 
 // delayRetentionIfTeamChanges delays the removal of waiting messages if a new spelling gives some to another team. That

@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,6 +35,22 @@ type Policy struct {
 
 	// Teams divide the source queues among them. A view from [Store.Within] does not show them.
 	Teams []Team `json:"-"`
+
+	// AcceptWeakening is the Code of a [WeakeningError]. It accepts the changes that the error has listed, once, and has
+	// no effect after that. It is not stored.
+	AcceptWeakening string `json:"-"`
+}
+
+// sameRules reports whether a store would keep the same for both policies. Either may be nil.
+func (p *Policy) sameRules(other *Policy) bool {
+	if p == nil || other == nil {
+		return p == other
+	}
+	stored := func(p *Policy) string {
+		text, _ := json.Marshal([]any{p, p.Teams}) // they have only texts and numbers
+		return string(text)
+	}
+	return stored(p) == stored(other)
 }
 
 func (p Policy) withDefaults() Policy {
@@ -85,76 +102,46 @@ func loadPolicy(t *tx) Policy {
 	return p
 }
 
-// SetPolicy replaces the policy, and logs it if that changes something.
+// SetPolicy replaces the policy, and logs it if that changes something. It returns a [WeakeningError] if p drops a rule
+// or a team, or shortens a retention, unless p.AcceptWeakening accepts that.
 func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
-	p = p.withDefaults()
+	if err := p.check(nil); err != nil {
+		return err
+	}
+	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
+		return newConfiguration(ServerConfig{Policy: &p}).apply(t, by)
+	})
+}
+
+// check refuses a policy that cannot work, on these brokers or at all. p may be nil.
+func (p *Policy) check(brokers []Broker) error {
+	if p == nil {
+		return nil
+	}
 	if p.KeepClosed < 0 || p.KeepWaiting < 0 {
 		return errorf(ErrInvalid, "a retention cannot be negative")
-	}
-	if err := p.checkSensitiveKeys(nil); err != nil {
-		return err
 	}
 	if _, err := indexTeams(p.Teams); err != nil {
 		return err
 	}
-	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
-		was := loadPolicy(t)
-		if isShorterRetention(p.KeepWaiting, was.KeepWaiting) {
-			suspendRemovalOfWaiting(t, p.KeepWaiting)
-		}
-		secretsChanged := saveSecretsDigest(t, p, t.queueNames())
-		if secretsChanged || !was.Hide.equal(p.Hide) {
-			reindexAfterHidingChange(t, by)
-		}
-		if t.EncodeRecord(was) != t.EncodeRecord(p) {
-			t.SaveSetting(failuredb.SettingPolicy, p)
-			by.audit(t, Event{Action: "policy changed", Detail: p.String()})
-		}
-		saveTeams(t, p, by)
-		return nil
-	})
+	return p.checkSensitiveKeys(brokers)
 }
 
-// Drops compares p with the earlier policy was. It returns the rules for hiding, the patterns for secrets, the teams
-// and the approval that p lacks. Each begins with the name of its setting.
-func (p Policy) Drops(was Policy) (dropped []string) {
-	compare := func(setting string, before, now []string) {
-		for _, rule := range before {
-			if !slices.ContainsFunc(now, func(kept string) bool { return strings.EqualFold(kept, rule) }) {
-				dropped = append(dropped, setting+": "+rule)
-			}
-		}
+// savePolicy stores a policy that [configuration.review] has passed.
+func savePolicy(t *tx, p Policy, by Act) {
+	was := loadPolicy(t)
+	if isShorterRetention(p.KeepWaiting, was.KeepWaiting) {
+		suspendRemovalOfWaiting(t, p.KeepWaiting)
 	}
-	compare("hide.headers", was.Hide.Headers, p.Hide.Headers)
-	compare("hide.fields", was.Hide.Fields, p.Hide.Fields)
-	for _, pattern := range was.SensitiveKeys {
-		if !slices.Contains(p.SensitiveKeys, pattern) { // unlike in the other rules, case matters
-			dropped = append(dropped, "sensitive_keys: "+pattern)
-		}
+	secretsChanged := saveSecretsDigest(t, p, t.queueNames())
+	if secretsChanged || !was.Hide.equal(p.Hide) {
+		reindexAfterHidingChange(t, by)
 	}
-	compare("teams", was.teamNames(), p.teamNames())
-	if was.Approval && !p.Approval {
-		dropped = append(dropped, "approval")
+	if t.EncodeRecord(was) != t.EncodeRecord(p) {
+		t.SaveSetting(failuredb.SettingPolicy, p)
+		by.audit(t, Event{Action: actionPolicyChanged, Detail: p.String()})
 	}
-	return dropped
-}
-
-// applyPolicy replaces the store's policy by that of the server's configuration. It warns of dropped rules before it
-// writes, so that no crash can drop one in silence.
-func (s *Server) applyPolicy(ctx context.Context) error {
-	var was Policy
-	err := s.store.db.read(ctx, "reading the policy", func(t *tx) error {
-		was = loadPolicy(t)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if dropped := s.policy.Drops(was); len(dropped) > 0 {
-		s.tasks.Logger.Warn("holdfast: dropping rules of the failure store that this configuration lacks; to keep them, add them and restart",
-			"dropped", strings.Join(dropped, ", "))
-	}
-	return s.store.SetPolicy(ctx, *s.policy, systemActf("the configuration of %s", s.scheduler.serverName))
+	saveTeams(t, p, by)
 }
 
 // retentionFor returns how long a message stays in a state; 0 is for ever.

@@ -2,19 +2,20 @@ package failures
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
 // A [queueScope] limits a view of the store to some source queues, so that a user or a team finds nothing of the
 // others.
 
 // Within returns a view of the store for a person who may see only some source queues, which are the queues in which
-// messages have failed. Their names apply on all brokers, and in them * and ? are wildcards. Do not give the view to a
-// [Server].
+// messages have failed. Their names apply on all brokers, and in them * and ? are wildcards. They match a queue by the
+// name that its service uses, as in a [Filter]. Only [Store.Has] and [Store.HasSource], which read no database, go by the
+// stored name alone. Do not give the view to a [Server].
 //
 // The view has only the messages and groups of these queues, and the plans and events that concern no other queue.
 // Anything else is not found. If a group also occurs in other queues, the view cannot change it, except for the notes
@@ -23,7 +24,13 @@ func (s *Store) Within(queues ...string) *Store {
 	if slices.Contains(queues, "*") {
 		return storeOn(s.db)
 	}
-	return s.WithinSources(matchingQueues(queues))
+	var patterns []resolve.Pattern
+	for _, queue := range queues {
+		patterns = append(patterns, resolve.NewPattern(sanitize(queue, maxLine)))
+	}
+	db := s.db
+	db.scope = &queueScope{patterns: patterns, outer: db.scope}
+	return storeOn(db)
 }
 
 // WithinSources is [Store.Within] for the queues that a function accepts. The function may be called concurrently.
@@ -43,32 +50,37 @@ func (s *Store) HasSource(in Source) bool { return s.db.scope.has(in) }
 // Whole reports whether this is the whole store, and not a part of it.
 func (s *Store) Whole() bool { return s.db.scope == nil }
 
-func matchingQueues(wildcards []string) func(Source) bool {
-	var patterns []*regexp.Regexp
-	for _, wildcard := range wildcards {
-		patterns = append(patterns, compileWildcard(wildcard))
-	}
-	return func(in Source) bool {
-		return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(in.Queue) })
-	}
-}
-
-func compileWildcard(pattern string) *regexp.Regexp {
-	pattern = strings.NewReplacer(`\*`, `.*`, `\?`, `.`).Replace(regexp.QuoteMeta(sanitize(pattern, maxLine)))
-	return regexp.MustCompile(`(?s)\A` + pattern + `\z`)
-}
-
 // queueScope limits a store to some source queues. nil means all queues.
 type queueScope struct {
-	includes func(Source) bool
-	outer    *queueScope // the scope of the view that this one narrows
+	includes func(Source) bool // if it is nil, patterns decide
+
+	patterns []resolve.Pattern
+	names    resolve.Table // see [queueScope.withNames]
+
+	outer *queueScope // the scope of the view that this one narrows
 }
 
 func (s *queueScope) has(in Source) bool {
-	if s == nil {
+	switch {
+	case s == nil:
 		return true
+	case s.includes != nil:
+		return s.includes(in) && s.outer.has(in)
 	}
-	return s.includes(in) && s.outer.has(in)
+	return s.names.MatchesAny(in.Broker, s.patterns, in.Queue) && s.outer.has(in)
+}
+
+// withNames returns a copy of the scope whose patterns know the spellings of queues that t sees.
+func (s *queueScope) withNames(t *tx) *queueScope {
+	if s == nil {
+		return nil
+	}
+	copied := *s
+	copied.outer = s.outer.withNames(t)
+	if len(s.patterns) > 0 {
+		copied.names = t.queueNames()
+	}
+	return &copied
 }
 
 func (s *queueScope) hasEverywhere(queue string) bool { return s.has(Source{Queue: queue}) }

@@ -137,7 +137,7 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(parsed.numbers)))
 	}
-	if parsed.root.Contains(namesExactQueue) {
+	if parsed.root.Contains(func(c *filter.Node) bool { return c.Is("queue", "place") }) {
 		s.names = t.queueNames()
 	}
 	return s, s.loadTeams(t)

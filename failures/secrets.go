@@ -29,9 +29,6 @@ const counterSecretsDropped = "secrets_dropped"
 
 // checkSensitiveKeys refuses a rule that cannot be read, or that could not work on one of the brokers.
 func (p *Policy) checkSensitiveKeys(brokers []Broker) error {
-	if p == nil {
-		return nil
-	}
 	if _, err := sensitive.Parse(p.SensitiveKeys); err != nil {
 		return errorf(ErrInvalid, "sensitive_keys: %v", err)
 	}

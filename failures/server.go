@@ -31,8 +31,9 @@ import (
 // notifications, and removes old data. Several may serve one store.
 type Server struct {
 	store                  *Store
-	policy                 *Policy // from the configuration; may be nil
-	configuredReceiptQueue string  // [ServerConfig].ReceiptQueue; may be empty
+	config                 configuration
+	isConfigured           atomic.Bool // the store has got config
+	configuredReceiptQueue string      // [ServerConfig].ReceiptQueue; may be empty
 	brokers                map[string]*Broker
 	scheduler              *planScheduler
 	tasks                  *periodicTasks
@@ -71,7 +72,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	if c.OnlyWatches {
 		drained = nil
 	}
-	if err := c.Policy.checkSensitiveKeys(c.Brokers); err != nil {
+	if err := c.Policy.check(c.Brokers); err != nil {
 		return nil, err
 	}
 	host, _ := os.Hostname() // the name is unique without it
@@ -79,7 +80,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	work := newWorkWatcher(s.db)
 	incidents := newIncidentWatcher(s.db, c, brokers, tasks.Logger)
 	return &Server{
-		store: s, policy: c.Policy, configuredReceiptQueue: c.ReceiptQueue, brokers: brokers,
+		store: s, config: newConfiguration(c), configuredReceiptQueue: c.ReceiptQueue, brokers: brokers,
 		incidents: incidents, writeAlarm: newWriteAlarm(incidents),
 		scheduler: &planScheduler{
 			db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(),
@@ -105,11 +106,25 @@ var (
 	taskWatchQueues = task{name: "watching the source queues"}
 )
 
+// TakeOverFrom makes s the successor of previous. So s can end the alarm that previous has raised because it could not
+// write, and it writes only those rules and brokers to the store in which the two differ. holdfast serve calls it when it
+// reloads its configuration. Call it before [Server.Run], and run s only after previous has stopped.
+func (s *Server) TakeOverFrom(previous *Server) {
+	s.writeAlarm.outage = previous.writeAlarm.outage
+	if previous.isConfigured.Load() {
+		s.config.previous = new(previous.config)
+		s.config.previous.previous = nil // or each reload would keep all earlier ones in memory
+	} else {
+		s.config.previous = previous.config.previous
+	}
+}
+
 // Name returns the name under which plans and the audit log show this server.
 func (s *Server) Name() string { return s.scheduler.serverName }
 
 // Run creates or migrates the store, and works until ctx ends. It waits for a database or a
-// broker that is down. It only returns an error if it can never open the store.
+// broker that is down. It only returns an error if it can never open the store. That is a [WeakeningError] if its
+// configuration would weaken the store, which it then leaves as it is.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	var alarm sync.WaitGroup
@@ -232,7 +247,8 @@ type ServerConfig struct {
 	// Queues, and [Server.SetFoundQueues] does nothing.
 	OnlyWatches bool
 
-	// Policy replaces the store's policy when the server starts. With nil, the stored one stays.
+	// Policy replaces the store's policy when the server starts. With nil, the stored one stays. A weaker one
+	// needs [Policy].AcceptWeakening, and so does a broker's name whose ID now means another broker.
 	Policy *Policy
 
 	// Lease is how long a server may be silent before another one continues its plans. It is
@@ -346,40 +362,30 @@ func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue str
 	if err := s.store.db.Tables.Verify(ctx); err != nil {
 		return "", err
 	}
+	if _, err := s.config.check(ctx, s.store.db); err != nil { // a migration would shut out the servers that are running
+		return "", err
+	}
 	if err := s.store.Migrate(ctx); err != nil {
 		return "", err
 	}
 	if err := s.restores.atStart(ctx, began); err != nil {
 		return "", err
 	}
-	if s.policy != nil {
-		if err := s.applyPolicy(ctx); err != nil {
-			return "", err
-		}
-	}
-	if err := s.drains.register(ctx); err != nil {
-		return "", err
-	}
 	err = s.store.db.write(ctx, taskOpenStore.name, func(t *tx) error {
 		if s.configuredReceiptQueue != "" {
 			t.SaveSettingText(failuredb.SettingReceipts, s.configuredReceiptQueue)
 		}
-		s.saveBrokerIDs(t)
 		receiptQueue = receiptQueueName(t)
-		return nil
+		return s.config.apply(t, systemActf("the configuration of %s", s.scheduler.serverName))
 	})
-	return receiptQueue, err
+	if err != nil {
+		return "", err
+	}
+	s.isConfigured.Store(true)
+	return receiptQueue, s.drains.register(ctx)
 }
 
 func brokerIDKey(name string) string { return failuredb.PrefixBrokerID + name }
-
-func (s *Server) saveBrokerIDs(t *tx) {
-	for name, b := range s.brokers {
-		if b.ID != "" {
-			t.SaveSettingText(brokerIDKey(name), b.ID)
-		}
-	}
-}
 
 // ReceiptQueue returns the name of this store's receipt queue: see [broker.Collector]. You need it to remove a store's traces
 // from a broker.

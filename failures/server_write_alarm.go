@@ -37,11 +37,6 @@ func (s *Server) WriteError() error {
 	return s.hangError()
 }
 
-// TakeOverFrom makes s the successor of previous, so that s can end the alarm that previous has raised because it could not
-// write. holdfast serve calls it when it reloads its configuration. Call it before [Server.Run], and run s only after
-// previous has stopped.
-func (s *Server) TakeOverFrom(previous *Server) { s.writeAlarm.outage = previous.writeAlarm.outage }
-
 // writeAlarm tells people that a server cannot write, and later that it can again. All that it knows is in memory, so
 // each server of a store sends its own.
 type writeAlarm struct {

@@ -122,8 +122,10 @@ func (d database) lasting() database {
 
 // scoped adapts fn to package failuredb, and passes this view's limits on to the transaction.
 func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
-	return func(t *failuredb.Tx) error {
-		return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies, heldGroups: d.heldGroups})
+	return func(inner *failuredb.Tx) error {
+		t := &tx{Tx: inner, bodies: d.bodies, heldGroups: d.heldGroups}
+		t.scope = d.scope.withNames(t)
+		return fn(t)
 	}
 }
 

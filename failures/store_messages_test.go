@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -238,7 +239,7 @@ func TestRetention_removes_only_what_the_policy_names_and_logs_it(t *testing.T) 
 		_, err := s.Messages.Get(s.ctx, 1)
 		wantErrorIs(s, err, failures.ErrNotFound)
 
-		must(s, s.SetPolicy(s.ctx, failures.Policy{KeepWaiting: 1002 * day}, anna))
+		must(s, policytest.Weaken(s.ctx, s.Store, failures.Policy{KeepWaiting: 1002 * day}, anna))
 		prune(0, 6)
 		equal(s, "announced", s.status().Expiring, 4)
 		s.plan(failures.Request{Kind: failures.Replay, Filter: "number:7"})
@@ -253,7 +254,7 @@ func TestRetention_warns_before_a_new_limit_removes_anything(t *testing.T) {
 		s.ingestAndGroup(orders("orders", 2)...)
 		s.ageMessages(40 * day)
 		for _, want := range []int64{2, 2, 0} {
-			must(s, s.SetPolicy(s.ctx, failures.Policy{KeepWaiting: 30 * day}, ben))
+			must(s, policytest.Weaken(s.ctx, s.Store, failures.Policy{KeepWaiting: 30 * day}, ben))
 			must(s, s.Prune(s.ctx))
 			equal(s, "waiting, expiring", []int64{s.count(noFilter), s.status().Expiring}, []int64{want, want})
 			s.ageMessages(2 * day)

@@ -160,7 +160,7 @@ func saveTeams(t *tx, p Policy, by Act) {
 	for _, team := range p.Teams {
 		described = append(described, team.describe())
 	}
-	by.audit(t, Event{Action: "teams changed", Detail: cmp.Or(strings.Join(described, "; "), "there are none")})
+	by.audit(t, Event{Action: actionTeamsChanged, Detail: cmp.Or(strings.Join(described, "; "), "there are none")})
 }
 
 func (team Team) describe() string {
@@ -178,20 +178,34 @@ func (team Team) describe() string {
 }
 
 // followRenamedTeams moves the incidents of a renamed team to its new name. Without that, its webhook would get each
-// alarm again, and never the end of the first one. A team counts as renamed if its name is gone, and a new team has the
-// same filter.
+// alarm again, and never the end of the first one.
 func followRenamedTeams(t *tx, before, after []Team) {
-	added := teamsNotIn(before, after)
-	for _, old := range teamsNotIn(after, before) {
-		i := slices.IndexFunc(added, func(team Team) bool { return team.Owns == old.Owns })
-		if i < 0 {
+	for oldName, newName := range successorsOfTeams(before, after) {
+		if newName == oldName {
 			continue
 		}
 		state := loadIncidents(t)
-		state.RenameTeam(old.Name, added[i].Name)
-		state.RenameReceiver(receiverKey("webhook", old.Name), receiverKey("webhook", added[i].Name))
+		state.RenameTeam(oldName, newName)
+		state.RenameReceiver(receiverKey("webhook", oldName), receiverKey("webhook", newName))
 		state.save(t)
 	}
+}
+
+// successorsOfTeams maps the name of each earlier team to the name that it has now, and leaves out those that are gone.
+// A team counts as renamed if its name is gone, and a new team has the same filter, whatever the order of its parts.
+func successorsOfTeams(before, after []Team) map[string]string {
+	partsOf := func(team Team) []string { return slices.Sorted(slices.Values(team.Owns.Parts())) }
+	added := teamsNotIn(before, after)
+	successors := map[string]string{}
+	for _, old := range before {
+		if slices.ContainsFunc(after, func(team Team) bool { return team.Name == old.Name }) {
+			successors[old.Name] = old.Name
+		} else if i := slices.IndexFunc(added, func(team Team) bool { return slices.Equal(partsOf(team), partsOf(old)) }); i >= 0 {
+			successors[old.Name] = added[i].Name
+			added = slices.Delete(added, i, i+1)
+		}
+	}
+	return successors
 }
 
 // teamsNotIn returns the candidates whose names are not in list.

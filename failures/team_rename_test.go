@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 func TestIncidents_follow_a_renamed_team(t *testing.T) {
@@ -25,7 +26,7 @@ func TestIncidents_follow_a_renamed_team(t *testing.T) {
 	}
 
 	team.MaxBytes = 0
-	check(s.store.SetPolicy(t.Context(), s.policy, onCall))
+	check(policytest.Weaken(t.Context(), s.store, s.policy, onCall))
 	s.discardAll()
 	s.see(0, 1, 0)
 	s.expect()

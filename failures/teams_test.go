@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 const timeout = "context deadline exceeded"
@@ -26,7 +27,7 @@ func twoTeams() []failures.Team {
 
 func (s *testStore) setTeams(teams ...failures.Team) {
 	s.Helper()
-	must(s, s.SetPolicy(s.ctx, failures.Policy{Teams: teams}, anna))
+	must(s, policytest.Weaken(s.ctx, s.Store, failures.Policy{Teams: teams}, anna))
 }
 
 func (s *testStore) ingestOn(brokerName string, messages ...*broker.Stored) {
@@ -100,7 +101,6 @@ func TestTeams_have_their_own_retention(t *testing.T) {
 		equal(s, "what is left", s.find("state:all"), []int64{6, 5, 4, 3, 2})
 		shop, hr := s.on("shop").status(), s.on("hr").status()
 		equal(s, "warnings", []int64{shop.Expiring, hr.Expiring}, []int64{2, 0})
-		equal(s, "what a file without a team drops", failures.Policy{Teams: teams[:1]}.Drops(s.status().Policy), []string{"teams: hr"})
 		equal(s, "policies", []any{shop.Policy.KeepClosed, hr.Policy.KeepClosed, len(hr.Policy.Teams)}, []any{2 * day, 14 * day, 0})
 
 		s.ageMessages(20 * day)
@@ -160,7 +160,7 @@ func TestNotifications_beyond_a_digest_follow_in_the_next(t *testing.T) {
 
 // serveTeams runs a server on two brokers until stop is called.
 func (s *testStore) serveTeams(brokers map[string]*membroker.Broker, teams []failures.Team) (stop func()) {
-	c := failures.ServerConfig{Policy: &failures.Policy{Teams: teams}, Logger: slog.New(slog.DiscardHandler)}
+	c := failures.ServerConfig{Policy: &failures.Policy{Teams: teams, Hide: s.status().Policy.Hide}, Logger: slog.New(slog.DiscardHandler)}
 	for name, b := range brokers {
 		c.Brokers = append(c.Brokers, failures.Broker{Name: name, Driver: b, Queues: []string{"tasks.parked"}})
 	}

@@ -89,6 +89,9 @@ func restorePostgres(t *testing.T, from string) *deployment {
 func restoreServers(t *testing.T, from string) *deployment {
 	s := restorePostgres(t, from).onRabbitMQ()
 	s.loadRabbitMQ()
+	if hasFailureStore(t, from) { // the recording's virtual host had another name, so serve would take this for another broker
+		s.exec("DELETE FROM " + s.prefix + "settings WHERE name = 'broker_id_default'")
+	}
 	return s
 }
 
@@ -192,12 +195,21 @@ var todaysWords = strings.NewReplacer(
 	" --scan 1m --warn-after 5m", "",
 )
 
+// acceptWeakening adds the line to serve's file that its refusal prints, if there is such a file, and serve refuses it.
+func (s *deployment) acceptWeakening(file string) {
+	out, _ := s.command(s.t.Context(), current, "serve --check --config "+file).CombinedOutput() // only its text matters
+	if line := regexp.MustCompile(`accept_weakening: \S+`).Find(out); line != nil {
+		s.write(file, fmt.Sprintf("%s\n%s\n", read(s.t, s.dir, file), line))
+	}
+}
+
 func TestConfigurationOfEachReleaseIsAccepted(t *testing.T) {
 	eachRelease(t, func(t *testing.T, from string) {
 		s := restore(t, from)
 		s.env = append(s.env, "DEPLOY_TOKEN="+strings.Repeat("x", 32), "REPORTER_TOKEN="+strings.Repeat("y", 32))
 		s.run(testenv.ExitOK, "migrate")
 		s.serve(current)()
+		s.acceptWeakening("serve.yaml") // the recorded store was served without this file, and keeps failed messages for ever
 		for line := range strings.Lines(read(t, from, "commands.txt")) {
 			s.run(testenv.ExitOK, todaysWords.Replace(line))
 		}

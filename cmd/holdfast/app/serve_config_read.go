@@ -63,6 +63,9 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 		"webhook": func(v settings.Value) { c.Webhook = readWebhook(v) },
 		// With `true`, a second person must approve each replay or discard. It needs a way to sign in.
 		"approval": func(v settings.Value) { c.Policy.Approval = v.Bool() },
+		// Serve refuses a file that drops a rule or a team, shortens a retention, or gives a broker's name to another
+		// broker. Its error prints this setting, with a code that accepts exactly that change, once.
+		"accept_weakening": func(v settings.Value) { c.Policy.AcceptWeakening = strings.TrimSpace(v.Text()) },
 		// How long a serve may be silent before another continues its plans: `1s` to `10m`. The default is `15s`.
 		"lease": func(v settings.Value) { c.Lease = v.Duration(time.Second, 10*time.Minute) },
 		// A fixed name for the queue on which consumers report the results of replays, so that `holdfast provision` can

@@ -79,6 +79,10 @@ func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) 
 	if c.Previous != nil {
 		server.TakeOverFrom(c.Previous.Server) // so that it can end that server's alarm about failed writes
 	}
+	if err := checkNotWeaker(ctx, server, c.Previous != nil); err != nil {
+		return nil, err
+	}
+	svc.logMode(c.Logger, server)
 	svc.Config.Console.WriteError = server.WriteError // lets the console show that the store cannot be written
 	svc.Config.logHostChanges(c.Previous, c.Logger)
 	s := &Site{Service: svc, Server: server, logger: c.Logger}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
@@ -168,12 +169,33 @@ func (svc *StoreService) Server(ctx context.Context, logger *slog.Logger) (*fail
 	if err != nil {
 		return nil, err
 	}
-	svc.logMode(logger, server, serverConfig.Brokers)
 	return server, nil
 }
 
+// configCheckTimeout is how long a database that hangs can delay a start or a reload.
+const configCheckTimeout = 10 * time.Second
+
+// ErrNotCompared is the error of a reload that may weaken the store, while its database does not answer.
+var ErrNotCompared = errors.New("serve will try again")
+
+// checkNotWeaker refuses a configuration that would weaken the store, before any part of its site runs. A first site
+// may start while the database is down, because its server checks again before it writes. A later one may not: its
+// server's refusal would end serve, after the site with the earlier settings has stopped.
+func checkNotWeaker(ctx context.Context, server *failures.Server, isReload bool) error {
+	ctx, cancel := context.WithTimeout(ctx, configCheckTimeout)
+	defer cancel()
+	err := server.CheckConfig(ctx)
+	if _, isWeaker := errors.AsType[*failures.WeakeningError](err); err == nil || isWeaker {
+		return err
+	}
+	if isReload {
+		return fmt.Errorf("%w; %w", err, ErrNotCompared)
+	}
+	return nil
+}
+
 // logMode says at the start whether serve only watches, or from which queues it takes messages.
-func (svc *StoreService) logMode(logger *slog.Logger, server *failures.Server, brokers []failures.Broker) {
+func (svc *StoreService) logMode(logger *slog.Logger, server *failures.Server) {
 	if svc.Config.OnlyWatches() {
 		which := "all queues"
 		if !svc.Config.namesNoQueue() {
@@ -183,12 +205,12 @@ func (svc *StoreService) logMode(logger *slog.Logger, server *failures.Server, b
 		return
 	}
 	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", svc.Config.Store.displayName())
-	for i, b := range brokers {
+	for _, b := range svc.Config.Brokers {
 		text := "holdfast: taking messages only out of these queues"
-		if svc.Config.Brokers[i].HasPatterns() {
+		if b.HasPatterns() {
 			text = "holdfast: taking messages out of these queues, and of those that the patterns match"
 		}
-		logger.Info(text, "broker", b.Name, "queues", b.Queues)
+		logger.Info(text, "broker", b.Name, "queues", b.finder.named)
 	}
 }
 

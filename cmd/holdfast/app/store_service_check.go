@@ -41,6 +41,7 @@ func (svc *StoreService) Check(ctx context.Context, timeout time.Duration, say f
 	for _, b := range svc.Config.Brokers {
 		runStep(func(ctx context.Context) error { return svc.checkBroker(ctx, b, say) })
 	}
+	runStep(func(ctx context.Context) error { return svc.checkWeakening(ctx, say) }) // it needs the brokers' drivers
 	svc.Config.linkFinders()
 	for _, b := range svc.Config.Brokers {
 		switch {
@@ -76,16 +77,33 @@ func (svc *StoreService) checkStore(ctx context.Context, say func(string, ...any
 	say("%s has a failure store: %s", c.displayName(), status.Policy)
 	svc.Config.warnOfUnconfiguredBrokers(&status, say)
 	if svc.Config.Policy != nil && status.Policy.String() != svc.Config.Policy.String() {
-		say("serve will change that: %s", svc.Config.Policy)
-	}
-	nextPolicy := cmp.Or(svc.Config.Policy, &status.Policy) // without a file, the store's rules stay
-	for _, rule := range nextPolicy.Drops(status.Policy) {
-		say("warning: serve will drop a rule that the store has and the file lacks: %s", rule)
+		say("the file changes that: %s", svc.Config.Policy)
 	}
 	if needsMigration {
 		say("serve will migrate the store, and older releases cannot use it after that. If its role may not, run holdfast store migrate with one that may")
 	}
 	return svc.checkStandbys(ctx, say)
+}
+
+// checkWeakening fails if serve would refuse to start because it weakens the store, and says what the file accepts.
+func (svc *StoreService) checkWeakening(ctx context.Context, say func(string, ...any)) error {
+	s, err := svc.Store(ctx)
+	if err != nil && !errors.Is(err, failuredb.ErrNotMigrated) {
+		return nil // there is no store yet, or checkStore has reported the error
+	}
+	config := failures.ServerConfig{Policy: svc.Config.Policy, OnlyWatches: svc.Config.OnlyWatches()}
+	for _, b := range svc.Config.Brokers {
+		checked := failures.Broker{Name: b.Name, ID: string(BrokerIDOf(b.Config.URL))}
+		if b.guard != nil { // it could be opened
+			checked.Driver = b.guard.broker
+		}
+		config.Brokers = append(config.Brokers, checked)
+	}
+	accepted, err := s.CheckConfig(ctx, config)
+	for _, change := range accepted {
+		say("accept_weakening accepts this change: %s", change)
+	}
+	return err
 }
 
 func (svc *StoreService) checkOutbox(ctx context.Context, say func(string, ...any)) error {
@@ -366,8 +384,9 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 	}
 	hasQueue := map[string]bool{}
 	for _, b := range c.Brokers {
-		names := b.lookUpNames(ctx, index.ExactNames(), say)
-		for _, queue := range b.workQueuesWithDrainedFailures(ctx) {
+		workQueues := b.workQueuesWithDrainedFailures(ctx)
+		names := b.lookUpNames(ctx, slices.Concat(index.ExactNames(), workQueues), say)
+		for _, queue := range workQueues {
 			queue = names.Queue(b.Name, queue)
 			owner := "no team"
 			if team := index.Of(names, b.Name, queue); team != "" {
@@ -385,22 +404,22 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 	return nil
 }
 
-// lookUpNames asks the broker for the canonical name of each queue in typed and in the entry, as a running serve does.
-// A team's filter may spell a queue differently than the broker lists it.
+// lookUpNames asks the broker for the canonical name and the other spellings of each queue in typed, as a running serve
+// does. A team's filter may spell a queue differently than the broker lists it.
 func (b *ServedBroker) lookUpNames(ctx context.Context, typed []string, say func(string, ...any)) resolve.Table {
 	if b.guard == nil { // the broker could not be opened
 		return nil
 	}
-	for _, q := range b.Queues {
-		typed = append(typed, q.Name)
-	}
 	known := resolve.NewKnown(b.guard.broker)
 	for _, name := range typed {
-		queue, err := resolve.Queue(ctx, b.guard.broker, name)
-		if err != nil && !resolve.IsRefusal(err) { // a refusal is an answer: no consumer could use that name
+		queue, others, err := resolve.Spellings(ctx, b.guard.broker, name)
+		// A refusal is an answer: no consumer could use that name. A missing queue has no other spellings yet.
+		if err != nil && !resolve.IsRefusal(err) && !errors.Is(err, broker.ErrMissing) {
 			say("warning: %s could not be looked up on the broker %q, so its team may be another: %v", name, b.Name, err)
 		}
-		known.Resolved[name] = queue
+		for _, spelling := range others {
+			known.Resolved[spelling] = queue
+		}
 	}
 	return resolve.Table{b.Name: known}
 }

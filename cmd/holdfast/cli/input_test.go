@@ -9,12 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func TestInput_unknown_operators_select_nothing(t *testing.T) {
@@ -121,10 +119,8 @@ func TestInput_serve_names_the_rules_that_it_drops(t *testing.T) {
 	f, env := newFakeWithConfig(t, "hide: {fields: [EMAIL]}")
 	o := storeFixtureAt(t, strings.TrimPrefix(env["HOLDFAST_STORE"], "sqlite:"))
 	o.must(o.store.SetPolicy(t.Context(), failures.Policy{Hide: failures.Hiding{Fields: []string{"card", "email"}}}, failures.Act{By: "admin"}))
-	f.want(f.run("serve", "--check"), cmdutil.ExitOK, "hide.fields: card\n")
-	_, logged, ended := f.startServing(make(chan os.Signal, 1), "serve", "--listen", "127.0.0.1:0")
-	t.Cleanup(func() { <-ended })
-	testenv.Eventually(t, time.Minute, "serve warns", func() bool { return strings.Contains(logged.String(), "hide.fields: card") })
+	f.want(f.run("serve", "--check"), cmdutil.ExitUsage, `hide.fields loses "card"`)
+	f.want(f.run("serve", "--listen", "127.0.0.1:0"), cmdutil.ExitUsage, `hide.fields loses "card"`)
 }
 
 func TestInput_a_wrong_flag_is_not_echoed(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 const signoffLead = "20 of 23 have body.step: signoff"
@@ -88,7 +89,7 @@ func TestLead_in_the_store(t *testing.T) {
 			o.vars["HOLDFAST_ACTOR"] = "anna"
 		}
 		for _, policy := range []failures.Policy{{Hide: failures.Hiding{Fields: []string{"step"}}}, {SensitiveKeys: []string{"queue:orders"}}} {
-			o.must(o.store.SetPolicy(t.Context(), policy, failures.Act{By: "anna", Why: "test"}))
+			o.must(policytest.Weaken(t.Context(), o.store, policy, failures.Act{By: "anna", Why: "test"}))
 			o.wantNone(o.runLine("parked", cmdutil.ExitOK, "23"), "signoff")
 		}
 		if o.console != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 func TestFailedEdit_changes_nothing(t *testing.T) {
@@ -28,7 +29,7 @@ func TestFailedEdit_changes_nothing(t *testing.T) {
 		}
 		o.runLine("try number:2 --remove body.nothing --http "+service.URL, cmdutil.ExitIncomplete, "do not fit 1 message")
 
-		o.must(o.store.SetPolicy(t.Context(), failures.Policy{KeepClosed: time.Microsecond}, failures.Act{By: "anna"}))
+		o.must(policytest.Weaken(t.Context(), o.store, failures.Policy{KeepClosed: time.Microsecond}, failures.Act{By: "anna"}))
 		o.must(o.store.Prune(t.Context()))
 		o.runLine("replay number:2 --move body.odd=body.tax.odd --dry-run", cmdutil.ExitOK, `"odd": 1`)
 		o.runLine("replay number:2 --move body.odd=body.tax.odd --why x --yes", cmdutil.ExitOK, "starts from the original", `"odd": 1`)

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 // holdOrder holds ORD-77, and starts a console that knows the broker.
@@ -46,7 +47,7 @@ func TestReturning_a_search_obeys_roles_and_hidden_values(t *testing.T) {
 	o.vars["HOLDFAST_ACTOR"] = "hugo"
 	o.wantUnsaid(o.runLine("messages ORD-77", cmdutil.ExitOK, "Nothing matches in your queues"), "on-hold", "held")
 	o.vars["HOLDFAST_ACTOR"] = "anna"
-	o.must(o.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{"orders.*"}}, failures.Act{By: "admin"}))
+	o.must(policytest.Weaken(t.Context(), o.store, failures.Policy{SensitiveKeys: []string{"orders.*"}}, failures.Act{By: "admin"}))
 	o.wantUnsaid(o.runLine("messages ORD-77", cmdutil.ExitOK, "1 held message (they match sensitive_keys)"), "on-hold")
 	o.wantDepth("orders.hold", 1)
 }

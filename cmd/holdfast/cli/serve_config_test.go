@@ -72,7 +72,7 @@ brokers:
 lease: 5s
 `)
 	f.want(f.run("serve", "--every", "0"), cmdutil.ExitUsage, "--every must be",
-		":1: lease must be a duration", ":2: the file has no such setting: use approval, ", ":3: waiting_days must be", ":4: store cannot be used",
+		":1: lease must be a duration", ":2: the file has no such setting: use accept_weakening, approval, ", ":3: waiting_days must be", ":4: store cannot be used",
 		":7: this is a parked queue", ":9: a service consumes this queue", ":10: this queue is one of Holdfast's own", ":11: this queue is one of",
 		":12: an entry of inboxes needs", ":13: env names a variable that is not set", ":14: file cannot be read", ":15: an entry of brokers has no such setting",
 		":16: which broker?", ":17: this broker is configured twice", ":18: the file has this setting already")

@@ -59,7 +59,7 @@ var settingKinds = []settingKind{
 	{name: PrefixNotes, prefix: true, erase: ScrubWithGroup},
 	{name: PrefixEvent, prefix: true, erase: KeepWhole},
 	{name: PrefixNotified, prefix: true, erase: ScrubTexts},
-	{name: PrefixBrokerID, prefix: true, erase: ScrubTexts},
+	{name: PrefixBrokerID, prefix: true, erase: KeepWhole},
 	{name: PrefixSpaceProbe, prefix: true, erase: ScrubTexts},
 	{name: PrefixSideEffect, prefix: true, erase: ScrubTexts},
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // Spellings returns the resolved name for name, and the other names that [Queue] resolves to it. It may return some
-// with an error. The driver must have the tool OtherSpellings.
+// with an error.
 func Spellings(ctx context.Context, driver broker.Driver, name string) (queue string, others []string, err error) {
 	queue, err = Queue(ctx, driver, name)
 	if err != nil {
@@ -26,6 +26,9 @@ func Spellings(ctx context.Context, driver broker.Driver, name string) (queue st
 	}
 	if queue != name {
 		others = append(others, name)
+	}
+	if driver.Tools().OtherSpellings == nil {
+		return queue, others, nil
 	}
 	candidates, err := driver.Tools().OtherSpellings(ctx, queue)
 	for _, candidate := range candidates {
@@ -56,12 +59,26 @@ type Known struct {
 	// HasLists says that the broker is like Kafka, where a list or a pattern of topics with a group resolves to
 	// */GROUP. Resolved could never have all such spellings.
 	HasLists bool `json:"has_lists,omitempty"`
+
+	// MatchesSpellings says that a pattern also matches a queue's other spellings. Release 0.0.10 has stored false, and
+	// its store keeps that rule until a server has checked that the new one shortens no queue's retention. If such a
+	// release drops this field or the next during a rolling deploy, the newer server's next poll writes them again.
+	MatchesSpellings bool `json:"matches_spellings,omitempty"`
+
+	// HasPlainNames says that the broker is the embedded one. There a service may name just the consumer of
+	// STREAM/CONSUMER, and write a dot for any of its underscores.
+	HasPlainNames bool `json:"has_plain_names,omitempty"`
+
+	byQueue map[string][]string // Resolved the other way round; only [Table.Add] sets it
 }
 
 // NewKnown returns what is known of a broker before any name is looked up.
 func NewKnown(driver broker.Driver) Known {
-	hasLists := broker.ToolsOf(driver).ListsReading != nil
-	return Known{Resolved: map[string]string{}, HasTopics: HasTopics(driver), HasLists: hasLists}
+	tools := broker.ToolsOf(driver)
+	return Known{
+		Resolved: map[string]string{}, HasTopics: HasTopics(driver), HasLists: tools.ListsReading != nil,
+		MatchesSpellings: tools.OtherSpellings != nil, HasPlainNames: broker.TraitsOf(driver).Embedded,
+	}
 }
 
 // Table has what is known of each broker, by the broker's name. In a nil table, each name means only itself.
@@ -71,8 +88,25 @@ type Table map[string]Known
 func (t Table) Add(brokerName, stored string) error {
 	var known Known
 	err := json.Unmarshal([]byte(stored), &known)
+	known.byQueue = invert(known.Resolved)
 	t[brokerName] = known
 	return err
+}
+
+// Updated returns the table's spellings for a broker, with what its driver says about its kind, and reports whether that
+// differs from the table. The result shares Resolved with the table. A nil driver changes nothing.
+func (t Table) Updated(brokerName string, driver broker.Driver) (_ Known, changed bool) {
+	was := t[brokerName]
+	if driver == nil {
+		return was, false
+	}
+	now := NewKnown(driver)
+	now.Resolved, now.byQueue = was.Resolved, was.byQueue
+	return now, now.kind() != was.kind()
+}
+
+func (k Known) kind() [4]bool {
+	return [...]bool{k.HasTopics, k.HasLists, k.MatchesSpellings, k.HasPlainNames}
 }
 
 // Queue returns the resolved name without a request to the broker. A spelling that the table does not know is returned

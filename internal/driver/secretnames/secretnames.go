@@ -233,7 +233,7 @@ func candidates(p sensitive.QueuePattern, from broker.Origin) []string {
 	// Also try the queue's name behind the pattern's own topic, stream, project or account: for the pattern shop/* and
 	// the queue orders, try shop/orders. If the origin names a topic, that one was tried above, and no other is.
 	prefix := strings.TrimSuffix(p.Text, lastPart(p.Text))
-	if !hasWildcard(prefix) && (isAddress(prefix) || from.Exchange == "") {
+	if !hasWildcard(prefix) && (resolve.IsAddress(prefix) || from.Exchange == "") {
 		all = append(all, prefix+name, prefix+sqsName(from.Queue))
 	}
 	slices.Sort(all)
@@ -244,15 +244,10 @@ func candidates(p sensitive.QueuePattern, from broker.Origin) []string {
 // name can be built from such a pattern for the broker to confirm, so only its last part is compared.
 func matchesAnyAddress(p sensitive.QueuePattern, queue string) bool {
 	prefix := strings.TrimSuffix(p.Text, lastPart(p.Text))
-	if !isAddress(prefix) || !hasWildcard(prefix) {
+	if !resolve.IsAddress(prefix) || !hasWildcard(prefix) {
 		return false
 	}
 	return p.Matches(prefix+lastPart(queue)) || p.Matches(prefix+sqsName(queue))
-}
-
-// isAddress reports whether a name begins like an ARN, a URL or the full name of a Pub/Sub subscription.
-func isAddress(name string) bool {
-	return strings.HasPrefix(name, "arn:") || strings.Contains(name, "://") || strings.HasPrefix(name, "projects/")
 }
 
 func hasWildcard(text string) bool { return strings.ContainsAny(text, "*?") }
@@ -265,7 +260,7 @@ func shortName(name string) string { return strings.ReplaceAll(lastPart(name), "
 
 // sqsName is the name that a queue would have on SQS, where shop/orders becomes shop-orders.
 func sqsName(name string) string {
-	if isAddress(name) {
+	if resolve.IsAddress(name) {
 		return lastPart(name)
 	}
 	return strings.Replace(name, "/", "-", 1)

@@ -58,6 +58,17 @@ func Names(path string) []string {
 	return slices.DeleteFunc(strings.Split(strings.ToLower(path), "."), isWildcardOrIndex)
 }
 
+// NamesHeader reports whether a rule names this header.
+func (r Rules) NamesHeader(name string) bool {
+	return slices.Contains(r.headers, strings.ToLower(name))
+}
+
+// CoversField reports whether the rules hide all that a rule for this field would, as email does for customer.email.
+func (r Rules) CoversField(path string) bool {
+	names := Names(path)
+	return len(names) == 0 || r.matchingRule(names) != ""
+}
+
 // Header reports whether a header must be hidden: for its name, or because its value seems to contain a hidden field or
 // header. text is the value as people read it. Celery, for example, copies a task's arguments into a header.
 func (r Rules) Header(name string, value any, text string) bool {

@@ -29,6 +29,7 @@ const Refusal = "it matches sensitive_keys, so it is never sent again: discard i
 type Rule struct {
 	keys   []*regexp.Regexp
 	queues []QueuePattern
+	texts  []string // the patterns as they were written
 
 	alsoCovers func(broker.Origin) bool // see [Rule.AlsoCovering]; may be nil
 }
@@ -36,7 +37,7 @@ type Rule struct {
 // Parse reads patterns for a routing key or, after "queue:", for a queue. * matches any run of characters, and ?
 // matches one. Its errors give the number of a pattern, and do not quote it.
 func Parse(patterns []string) (Rule, error) {
-	var r Rule
+	r := Rule{texts: slices.Clone(patterns)}
 	for i, pattern := range patterns {
 		glob, isQueue := strings.CutPrefix(pattern, "queue:")
 		re, err := compile(glob)
@@ -85,6 +86,23 @@ func (r Rule) QueuePatterns() []QueuePattern { return r.queues }
 func (r Rule) AlsoCovering(covers func(broker.Origin) bool) Rule {
 	r.alsoCovers = covers
 	return r
+}
+
+// Includes reports whether the rule does at least what pattern does, as invite.* does for invite.sent. hasSpellings says
+// that queues may have several names. Only an exact name then deletes by another spelling, so no wildcard replaces one.
+func (r Rule) Includes(pattern string, hasSpellings bool) bool {
+	glob, isQueue := strings.CutPrefix(pattern, "queue:")
+	needsSameText := isQueue && hasSpellings && !strings.ContainsAny(glob, "*?")
+	return slices.ContainsFunc(r.texts, func(own string) bool {
+		ownGlob, ownIsQueue := strings.CutPrefix(own, "queue:")
+		if own == pattern || ownGlob == "*" {
+			return true
+		}
+		// The other pattern is matched as a text, in which only a * can stand for a *.
+		expr := strings.NewReplacer(`\*`, `.*`, `\?`, `[^*]`).Replace(regexp.QuoteMeta(ownGlob))
+		isWider, _ := regexp.MatchString(`(?s)\A`+expr+`\z`, glob) // Parse has checked the pattern
+		return isWider && ownIsQueue == isQueue && !needsSameText
+	})
 }
 
 // On reports whether the rule has a pattern.

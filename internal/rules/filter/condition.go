@@ -24,7 +24,7 @@ var (
 	// queues that a team owns.
 	fieldNames = slices.Concat(
 		[]string{
-			// The queue whose consumer has failed. It takes wildcards.
+			// The queue whose consumer has failed. It takes wildcards, which also match the name that its service uses.
 			"queue",
 			// The failure queue from which the store took the message.
 			"place",

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
 // This file reads the quotes and the wildcards (* and ?) of a condition's value. A value with wildcards is compiled
@@ -113,5 +115,8 @@ func (n *Node) compile(expression string) (err error) {
 		expression = `(?is)^` + expression + `$`
 	}
 	n.pattern, err = regexp.Compile(strings.ToValidUTF8(expression, "\ufffd"))
+	if err == nil && n.Is("queue", "place") {
+		n.queuePattern = resolve.NewPattern(n.Value)
+	}
 	return err
 }

@@ -144,13 +144,12 @@ func (n *Node) matchesValue(value string) bool {
 }
 
 // MatchesQueue is [Node.Matches] for the name of a queue on one broker. Some brokers have several spellings of a
-// queue's name, and the table lists those. An exact name matches in any spelling, while a pattern is matched against
-// queue alone.
+// queue's name, and the table lists those.
 func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
-	if n.Matches(queue) {
-		return true
+	if !n.Wild() {
+		return names.Means(broker, n.Value, queue)
 	}
-	return !n.Wild() && names.Means(broker, n.Value, queue)
+	return names.Matches(broker, n.queuePattern, queue)
 }
 
 // MatchesSource is [Node.MatchesQueue] for a filter that selects messages. A negated topic also matches its consumer

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
@@ -52,10 +53,11 @@ type Condition struct {
 	number   *big.Rat // Value as a number, or nil
 	isDate   bool     // Value is a date, which Time has
 
-	pattern    *regexp.Regexp // nil unless Value has wildcards
-	quoted     bool
-	exact      bool // it is written with :=
-	start, end int  // offsets in the filter's text
+	pattern      *regexp.Regexp  // nil unless Value has wildcards
+	queuePattern resolve.Pattern // the same for queue: and place:, where it also matches other spellings
+	quoted       bool
+	exact        bool // it is written with :=
+	start, end   int  // offsets in the filter's text
 }
 
 // Wild reports whether the value has wildcards.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv/policytest"
 )
 
 const vagueError = "HTTP 500: the order could not be processed"
@@ -81,7 +82,7 @@ func TestColumnsAndSplitsRespectRolesAndHiding(t *testing.T) {
 		rita.want(http.StatusOK, "GET "+page, "[body.currency, value", "!: SEK")
 	}
 
-	must(t, w.store.SetPolicy(t.Context(), failures.Policy{Hide: failures.Hiding{Fields: []string{"currency"}}}, failures.Act{By: "the test"}))
+	must(t, policytest.Weaken(t.Context(), w.store, failures.Policy{Hide: failures.Hiding{Fields: []string{"currency"}}}, failures.Act{By: "the test"}))
 	anna.want(http.StatusOK, "GET api/v1/failures", "!SEK")
 
 	w.fail("orders.mail", 1, 201)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -106,10 +107,12 @@ func (s *secretSite) failOne(queue string, flags ...string) {
 	s.Consume(1, append([]string{"--queue", queue, "--exec", "cat >&2; exit 65"}, flags...)...)
 }
 
-func (s *secretSite) writeRule(name string) {
-	config := fmt.Sprintf("{sensitive_keys: [%q], brokers: {default: {queues: [%q]}}}", "queue:"+name, s.Declared)
+func (s *secretSite) writeRule(name string, moreLines ...string) {
+	config := fmt.Sprintf("sensitive_keys: [%q]\nbrokers: {default: {queues: [%q]}}\n%s", "queue:"+name, s.Declared, strings.Join(moreLines, "\n"))
 	must(s.t, os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
 }
+
+var acceptingLine = regexp.MustCompile(`accept_weakening: \S+`)
 
 // serveUntil runs serve with a rule for one name, until the store's status has a text.
 func (s *secretSite) serveUntil(name, status string) {
@@ -118,6 +121,9 @@ func (s *secretSite) serveUntil(name, status string) {
 
 func (s *secretSite) serveUntilPrinted(name, text string, command ...string) {
 	s.writeRule(name)
+	if out, _ := s.Try("serve", "--config=serve.yaml", "--check"); acceptingLine.MatchString(out) { // it drops the earlier rule
+		s.writeRule(name, acceptingLine.FindString(out))
+	}
 	stop := s.Start("serve", "--config=serve.yaml", "--listen=127.0.0.1:0")
 	defer stop()
 	testenv.Eventually(s.t, secretPatience, command[0]+" prints "+text, func() bool {

@@ -26,6 +26,9 @@ import (
 // the start only briefly.
 const firstListTimeout = 5 * time.Second
 
+// reloadRetryPause is the time between two tries to compare a changed file with a store whose database is down.
+const reloadRetryPause = 5 * time.Second
+
 // storeServer is serve with a failure store. It has what outlasts a reload, such as the metrics, and the current site.
 type storeServer struct {
 	flags   *serveFlags
@@ -37,6 +40,7 @@ type storeServer struct {
 	consoleURL   string
 	current      atomic.Pointer[servedSite]
 	reloadFailed atomic.Bool // the file has changed, and its last version cannot be used
+	retryReload  bool        // that is only because the database did not answer; only run's goroutines use it, in turn
 }
 
 // servedSite is a site with its HTTP handlers.
@@ -175,7 +179,7 @@ func (s *storeServer) awaitChangeAndReload(ctx, running context.Context, site *s
 	var fileChanged, hostsChanged bool
 	_ = daemon.RunUntilOneEnds(running, []func(context.Context) error{ // neither fails
 		func(waiting context.Context) error {
-			fileChanged = files.AwaitChange(waiting)
+			fileChanged = s.awaitFile(waiting, files)
 			return nil
 		},
 		func(waiting context.Context) error {
@@ -191,9 +195,20 @@ func (s *storeServer) awaitChangeAndReload(ctx, running context.Context, site *s
 	}
 }
 
+// awaitFile reports whether the file should be read again: because it has changed, or to retry the last reload.
+func (s *storeServer) awaitFile(ctx context.Context, files *settings.Watcher) bool {
+	if !s.retryReload {
+		return files.AwaitChange(ctx)
+	}
+	pause, cancel := context.WithTimeout(ctx, reloadRetryPause)
+	defer cancel()
+	return files.AwaitChange(pause) || ctx.Err() == nil
+}
+
 func (s *storeServer) reloadFile(ctx context.Context, old *servedSite, files *settings.Watcher) {
 	next, err := s.openChanged(ctx, old, files)
 	s.reloadFailed.Store(err != nil)
+	s.retryReload = errors.Is(err, app.ErrNotCompared)
 	if err != nil {
 		s.logger.Error("holdfast: the changed configuration cannot be used, so the earlier one stays in force", "error", err)
 		s.dropRevokedTokens(ctx, old)

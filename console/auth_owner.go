@@ -28,11 +28,11 @@ func (a *authenticator) provesOwner(r *http.Request) bool {
 	return a.ownerKey.Is(r.Header.Get(ownerkey.Header)) || slices.ContainsFunc(r.CookiesNamed(ownerCookie(r)), isSession)
 }
 
-// refuseUnnamedUser tells a user whom the system cannot name how the owner gets in. It publishes the key first, because
+// refuseUnnamedUser tells a user whom the system cannot name how the owner gets in. It saves the key first, because
 // a console in somebody's own server learns its address only from a request, and because the file may have been deleted.
 func (a *authenticator) refuseUnnamedUser(r *http.Request) error {
 	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
-		isFirst, err := a.ownerKey.Publish(local.AddrPort())
+		isFirst, err := a.ownerKey.Save(local.AddrPort())
 		if isFirst {
 			a.logger.Warn("holdfast: the console cannot tell who connects, so sign in with this link, which works once", "url", a.ownerKey.Link(rootURL(r, local.String())))
 		}

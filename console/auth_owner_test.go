@@ -76,7 +76,7 @@ func TestTheOwnersKeyIsNoWayPastALogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := serveWithoutLookup(t, h)
-	if _, err := config.OwnerKey.Publish(server.Listener.Addr().(*net.TCPAddr).AddrPort()); err != nil {
+	if _, err := config.OwnerKey.Save(server.Listener.Addr().(*net.TCPAddr).AddrPort()); err != nil {
 		t.Fatal(err)
 	}
 	wantPage(t, &http.Client{Transport: ownerkey.Transport{Folder: folder}}, server.URL+"/api/v1/permissions", http.StatusUnauthorized, "sign in first")

@@ -22,7 +22,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/base/statedir"
 )
 
@@ -58,7 +57,7 @@ func pathOf(folder string, console netip.AddrPort) string {
 
 // readSecret returns "" if the file is missing or damaged. A running console then writes it anew.
 func readSecret(path string) string {
-	text, err := inputfile.Text(path, inputfile.Small)
+	text, err := os.ReadFile(path)
 	secret := strings.TrimSpace(string(text))
 	if err != nil || len(secret) != secretLength || strings.Trim(secret, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") != "" {
 		return ""
@@ -71,7 +70,7 @@ type Key struct {
 	folder, secret string
 
 	mu         sync.Mutex
-	addresses  map[netip.AddrPort]bool // those that Publish has got
+	addresses  map[netip.AddrPort]bool // those that Save has got
 	spentLinks map[string]time.Time    // when each expires
 }
 
@@ -80,9 +79,9 @@ func New(folder string) *Key {
 	return &Key{folder: folder, secret: rand.Text() + rand.Text(), addresses: map[netip.AddrPort]bool{}, spentLinks: map[string]time.Time{}}
 }
 
-// Publish makes sure that the file for this address has the key. The console must be listening there already. isFirst
+// Save makes sure that the file for this address has the key. The console must be listening there already. isFirst
 // is true for the first call with that address.
-func (k *Key) Publish(console netip.AddrPort) (isFirst bool, err error) {
+func (k *Key) Save(console netip.AddrPort) (isFirst bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	console = netip.AddrPortFrom(console.Addr().Unmap(), console.Port())

@@ -67,7 +67,7 @@ func keySentTo(t *testing.T, folder, host string) string {
 func TestTheKeyGoesOnlyToItsConsole(t *testing.T) {
 	folder, console, other := t.TempDir(), echoServer(t), echoServer(t)
 	key := New(folder)
-	if _, err := key.Publish(console); err != nil {
+	if _, err := key.Save(console); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(pathOf(folder, console)); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
@@ -102,7 +102,7 @@ func TestADamagedFileIsNotSentAndIsWrittenAnew(t *testing.T) {
 		if sent := keySentTo(t, folder, console.String()); sent != "" {
 			t.Errorf("%q is sent as %q", text, sent)
 		}
-		if _, err := key.Publish(console); err != nil || !key.Is(keySentTo(t, folder, console.String())) {
+		if _, err := key.Save(console); err != nil || !key.Is(keySentTo(t, folder, console.String())) {
 			t.Errorf("%q is not replaced: %v", text, err)
 		}
 	}

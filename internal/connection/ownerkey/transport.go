@@ -12,14 +12,14 @@ import (
 )
 
 // Transport is [http.DefaultTransport] for the owner's commands and consumers. It adds the key to a request for an
-// address at which one of the user's consoles has published it, and to no other. It reads the file each time, because a
+// address at which one of the user's consoles has saved it, and to no other. It reads the file each time, because a
 // consumer outlasts a restart of the console.
 type Transport struct {
 	Folder string // from [Folder]
 }
 
-// published is what the file of one console says. It is zero if there is none.
-type published struct {
+// savedKey is what the file of one console says. It is zero if there is none.
+type savedKey struct {
 	console netip.AddrPort
 	secret  string
 }
@@ -31,7 +31,7 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil || response.StatusCode != http.StatusForbidden {
 		return response, err
 	}
-	// A console publishes its key when it refuses somebody whom it cannot name. It has done nothing else.
+	// A console saves its key when it refuses somebody whom it cannot name. It has done nothing else.
 	newKey := t.find(r.URL)
 	if canRepeat := r.Body == nil || r.GetBody != nil; newKey == key || !canRepeat {
 		return response, nil
@@ -46,7 +46,7 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return newKey.send(r)
 }
 
-func (p published) send(r *http.Request) (*http.Response, error) {
+func (p savedKey) send(r *http.Request) (*http.Response, error) {
 	if p.secret != "" {
 		r = r.Clone(r.Context())
 		r.Header.Set(Header, p.secret)
@@ -58,17 +58,17 @@ func (p published) send(r *http.Request) (*http.Response, error) {
 
 // find returns the key for the console at u. If localhost has two, it takes the newer, since a killed console leaves its
 // file behind.
-func (t Transport) find(u *url.URL) (newest published) {
+func (t Transport) find(u *url.URL) (newest savedKey) {
 	port, err := strconv.ParseUint(cmp.Or(u.Port(), "80"), 10, 16)
 	if t.Folder == "" || u.Scheme != "http" || err != nil {
-		return published{}
+		return savedKey{}
 	}
 	var writtenAt time.Time
 	for _, ip := range loopbackAddresses(u.Hostname()) {
 		console := netip.AddrPortFrom(ip, uint16(port))
 		path := pathOf(t.Folder, console)
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.ModTime().After(writtenAt) {
-			newest, writtenAt = published{console, readSecret(path)}, info.ModTime()
+			newest, writtenAt = savedKey{console, readSecret(path)}, info.ModTime()
 		}
 	}
 	return newest
@@ -94,6 +94,6 @@ func (t Transport) Link(consoleURL string) string {
 	if key.secret == "" {
 		return ""
 	}
-	u.Host = key.console.String() // as in [published.send]
+	u.Host = key.console.String() // as in [savedKey.send]
 	return link(key.secret, u.String())
 }

@@ -45,13 +45,13 @@ func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) 
 	}, consoleServer, nil
 }
 
-// ownerLink returns a link that signs a browser in, and publishes the key, if the console needs that to know its owner.
+// ownerLink returns a link that signs a browser in, and saves the key, if the console needs that to know its owner.
 // Otherwise it returns "".
 func ownerLink(key *ownerkey.Key, access *console.Access, web *daemon.Server, logger *slog.Logger) string {
 	if access.Guarded() || access.AllLocalUsers || peeruser.Works(web.Address) {
 		return ""
 	}
-	if _, err := key.Publish(web.Address); err != nil {
+	if _, err := key.Save(web.Address); err != nil {
 		logger.Warn("holdfast: the console will refuse your commands, and can give no second link, because its key cannot be saved", "error", err)
 	}
 	return key.Link(web.URL)

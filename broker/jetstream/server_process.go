@@ -32,12 +32,12 @@ func serverProcessOf(conf *Config) serverProcess {
 	return serverProcess{}
 }
 
-// String names the process, for advice to restart it.
-func (p serverProcess) String() string {
+// fullDiskAdvice says what helps a server that could not write. The doctor takes its remedy from these words.
+func (p serverProcess) fullDiskAdvice() string {
 	if p.known == nil {
-		return "nats-server"
+		return "its disk was full, and it does not recover by itself: restart nats-server"
 	}
-	return p.known.String()
+	return p.known.String() + ", has a full disk: make room there, and it recovers by itself"
 }
 
 // explain adds what is wrong with the process to an error that it may have caused. It returns others as they are.

@@ -613,7 +613,7 @@ func (v *survey) testWrite(ctx context.Context, want jetstream.StreamConfig, str
 		v.reportServerProcess(optional.OutOfStorage)
 	case errors.Is(err, broker.ErrUnknown): // the request got no answer
 		v.result.Trouble = append(v.result.Trouble, "stream "+want.Name+": it answers and stores nothing, so that nothing can be retried, held or parked in it; "+
-			"its disk was full, and it does not recover by itself: restart "+v.conn.process.String())
+			v.conn.process.fullDiskAdvice())
 	}
 }
 

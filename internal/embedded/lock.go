@@ -41,7 +41,7 @@ type lockOwner struct {
 	Starting   bool `json:"starting,omitempty"`    // also set while it stops: other processes wait in both cases
 	SyncAlways bool `json:"sync_always,omitempty"` // the opposite of [Options.NoSync]
 
-	WriteFailure string `json:"write_failure,omitempty"` // why the server cannot write, and needs a restart
+	WriteFailure string `json:"write_failure,omitempty"` // why the server cannot write: see full_disk.go
 }
 
 func (o lockOwner) runsWithoutListener() bool { return o.PID != 0 && !o.Starting && o.URL == "" }
@@ -149,6 +149,12 @@ func (l *dirLock) noteWriteFailure(reason string) (first bool) {
 	owner.WriteFailure = reason
 	_ = l.writeOwnerLocked(owner) // if it fails, other processes only report that this one does not answer
 	return true
+}
+
+func (l *dirLock) hasWriteFailure() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.owner.WriteFailure != ""
 }
 
 // writeOwnerLocked writes owner to the file in a single write, because other processes may be reading it. The caller

@@ -16,6 +16,9 @@ var (
 	// writeFailures are errors after which a stream, or all of JetStream, stores nothing until a restart.
 	writeFailures = regexp.MustCompile(`(?i)critical write error|will be DISABLED|disabling JetStream`)
 
+	// storageLimit says that the server has refused a message, because its files have reached their limit.
+	storageLimit = regexp.MustCompile(`JetStream file resource limits exceeded for server`)
+
 	// damageWarnings show that messages are lost or out of reach.
 	damageWarnings = regexp.MustCompile(`corrupt (record )?state in |corrupt message in |past last stream sequence|Detected unsupported |Error unmarshalling .* unknown field`)
 
@@ -30,6 +33,7 @@ var (
 type serverLog struct {
 	storeDir, dir  string // the folder's path as the server has it, and as the user knows it
 	onWriteFailure func(reason string)
+	onStorageLimit func()
 
 	mu             sync.Mutex
 	log            *slog.Logger // nil until the server runs
@@ -99,6 +103,9 @@ func (l *serverLog) logError(format string, args []any) string {
 	if writeFailures.MatchString(line) {
 		clauses := strings.Split(line, ": ")
 		l.onWriteFailure(clauses[len(clauses)-1]) // the root cause, such as "no space left on device"
+	}
+	if storageLimit.MatchString(line) {
+		l.onStorageLimit()
 	}
 	return line
 }

@@ -39,6 +39,8 @@ type Options struct {
 	// Logger gets the errors of the running server, and warnings about damaged files. Start returns startup errors, and
 	// other log lines are dropped. Nil drops everything.
 	Logger *slog.Logger
+
+	maxStore int64 // for tests: the limit on its files, in place of the one that the free space gives
 }
 
 func (o Options) startTimeout() time.Duration {
@@ -56,6 +58,7 @@ func (o Options) Check() error { return o.apply(new(server.Options)) }
 // apply writes the options into the server's own.
 func (o Options) apply(to *server.Options) error {
 	to.SyncAlways = !o.NoSync
+	to.JetStreamMaxStore = o.maxStore
 	to.DontListen = o.Listen == ""
 	if to.DontListen {
 		return nil

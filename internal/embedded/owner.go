@@ -56,9 +56,9 @@ func (p ownerProcess) Explain(symptom optional.Symptom) error {
 		text := fmt.Sprintf("process %d has ended, or no longer runs the embedded broker on %s", p.owner.PID, p.dir)
 		return &OwnerError{PID: p.owner.PID, Ended: true, text: text}
 	case currentOwner.WriteFailure != "":
-		return p.errorf("could not write to its disk (%s), and does not recover by itself: restart process %d once there is room", currentOwner.WriteFailure, p.owner.PID)
+		return p.errorf("could not write to its disk (%s): make room there, and it recovers by itself", currentOwner.WriteFailure)
 	case symptom == optional.OutOfStorage:
-		return p.errorf("has used up three quarters of the disk space that was free at its start: restart process %d once there is more room", p.owner.PID)
+		return p.errorf("has used up three quarters of the disk space that was free at its start: make room there, and it recovers by itself")
 	case symptom == optional.Silent && !p.isSelf:
 		return p.silenceError()
 	}

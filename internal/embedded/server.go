@@ -30,6 +30,9 @@ type Server struct {
 	close             func() error  // calls stop once
 	stopDisplacedOnce func()        // calls stopDisplaced once
 	stopping          chan struct{} // closed when close begins
+
+	outOfRoom     chan struct{} // closed once a write has failed, or the storage is at its limit
+	noteOutOfRoom func()        // closes outOfRoom once
 }
 
 // Start starts a server on dir, and creates dir with owner-only access if needed. It returns when
@@ -53,8 +56,9 @@ func Start(dir string, o Options) (*Server, error) {
 		return nil, err
 	}
 	opts.StoreDir = handlePath(lock.folder) // on Linux, this path follows the open folder, even if that is moved
-	s := &Server{dir: dir, lock: lock, logger: o.logger(), token: rand.Text(), stopping: make(chan struct{})}
-	s.log = &serverLog{storeDir: opts.StoreDir, dir: dir, onWriteFailure: s.reportWriteFailure}
+	s := &Server{dir: dir, lock: lock, logger: o.logger(), token: rand.Text(), stopping: make(chan struct{}), outOfRoom: make(chan struct{})}
+	s.noteOutOfRoom = sync.OnceFunc(func() { close(s.outOfRoom) })
+	s.log = &serverLog{storeDir: opts.StoreDir, dir: dir, onWriteFailure: s.reportWriteFailure, onStorageLimit: s.noteOutOfRoom}
 	opts.CustomClientAuthentication = tokenAuth{s.token}
 	s.close = sync.OnceValue(s.stop)
 	s.stopDisplacedOnce = sync.OnceFunc(s.stopDisplaced)
@@ -147,9 +151,10 @@ func (s *Server) stopDisplaced() {
 
 func (s *Server) reportWriteFailure(reason string) {
 	if first := s.lock.noteWriteFailure(reason); first {
-		s.logger.Error("holdfast: the embedded broker could not write to its disk: make room there, then restart this process",
+		s.logger.Error("holdfast: the embedded broker could not write to its disk: make room there, and it recovers by itself",
 			"folder", s.dir, "pid", os.Getpid(), "error", reason)
 	}
+	s.noteOutOfRoom()
 }
 
 // InProcessConn returns a new connection to the server that uses no network,

@@ -28,14 +28,16 @@ const (
 )
 
 // Shared connects to the server of a folder, whichever process runs it. That process is the owner. If there is none, as
-// after the last owner has exited, the next connection starts the server in this process. Its methods may be called
-// concurrently.
+// after the last owner has exited, the next connection starts the server in this process. The owner also restarts
+// its server after a full disk. Its methods may be called concurrently.
 type Shared struct {
 	dir    string
 	closed context.Context // ends with Close
 	close  context.CancelFunc
 
 	process atomic.Pointer[ownerProcess] // the current owner; not under mu, which is held while a server starts
+
+	lastRestartWait atomic.Int64 // a time.Duration: see [Shared.restartAfterFullDisk]
 
 	mu      sync.Mutex
 	options Options
@@ -53,13 +55,15 @@ func Share(ctx context.Context, dir string, o Options) (*Shared, error) {
 	o.Listen = cmp.Or(o.Listen, anyLoopbackPort)
 	s := &Shared{dir: dir, options: o}
 	s.closed, s.close = context.WithCancel(context.Background())
+	s.mu.Lock() // a server that starts here may soon be restarted
 	conn, err := s.dialOrStart(ctx)
-	if err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
 	// If the folder is deleted later, reconnecting must not create it again. A new, empty broker would hide that the
 	// messages are gone.
 	s.options.MustExist = true
+	s.mu.Unlock()
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	if conn != nil { // another process is the owner
 		_ = conn.Close() // it was only a test
 		s.warnOfOtherPort()
@@ -121,6 +125,7 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 		s.server, err = Start(s.dir, s.options)
 		if err == nil {
 			s.process.Store(&ownerProcess{dir: s.dir, owner: lockOwner{PID: os.Getpid(), Token: s.server.token}, isSelf: true})
+			go s.restartAfterFullDisk(s.server, time.Duration(s.lastRestartWait.Load()))
 		}
 		inUse, hasOwner := errors.AsType[*InUseError](err)
 		if !hasOwner || inUse.owner.runsWithoutListener() {

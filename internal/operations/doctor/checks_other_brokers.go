@@ -198,14 +198,17 @@ func backlogText(s *broker.SourceSurvey) string {
 }
 
 // brokerProblemRemedy returns the remedy for a problem that a driver has reported. The JetStream driver ends its report
-// of a full disk with ": restart " and the server, which becomes the remedy. Kafka's driver also reports a missing page
-// of a ledger.
+// of a full disk with ": restart " and the server, which becomes the remedy. The embedded broker only needs room. Kafka's
+// driver also reports a missing page of a ledger.
 func brokerProblemRemedy(summary string) string {
 	if _, server, found := strings.Cut(summary, ": restart "); found {
 		return "Check that its disk has room, and restart " + server + "."
 	}
 	if strings.Contains(summary, "a page of its ledger is missing") {
 		return "Keep a consumer running while keys are blocked, or raise delete.retention.ms of the hold topic. Until the repeats are over, the service must cope with old records."
+	}
+	if strings.Contains(summary, ": make room there") {
+		return "Make room on its disk. It then recovers by itself."
 	}
 	return "Tell whoever runs the broker."
 }

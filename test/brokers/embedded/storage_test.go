@@ -22,7 +22,7 @@ type smallServer struct {
 	optional.ServerProcessFinder
 }
 
-func TestStorage_that_is_used_up_names_the_process_to_restart(t *testing.T) {
+func TestStorage_that_is_used_up_asks_for_room(t *testing.T) {
 	shared, err := embedded.Share(t.Context(), t.TempDir(), embedded.Options{})
 	must(t, err)
 	defer shared.Close()
@@ -45,12 +45,12 @@ func TestStorage_that_is_used_up_names_the_process_to_restart(t *testing.T) {
 	for try := 0; try < 5 && err == nil; try++ {
 		err = b.Publish(t.Context(), broker.Target{Queue: queue}, &broker.Message{Body: make([]byte, 60_000)})
 	}
-	if !errors.Is(err, broker.ErrRefused) || !strings.Contains(err.Error(), "restart process") {
+	if !errors.Is(err, broker.ErrRefused) || !strings.Contains(err.Error(), "make room") {
 		t.Errorf("got %v", err)
 	}
 	found, err := b.Survey(t.Context(), []string{queue})
 	must(t, err)
-	if told := strings.Join(found.Trouble, "\n"); !strings.Contains(told, "restart process") {
+	if told := strings.Join(found.Trouble, "\n"); !strings.Contains(told, "make room") {
 		t.Errorf("the survey says %q", told)
 	}
 }

@@ -32,17 +32,23 @@ func CaptureField(name string) bool { return captureFields[name] }
 // FailureField reports whether a failure has added the header, through Holdfast or
 // another library. A fresh copy ([Action]) has none of them, and gets its history
 // afterwards ([Stored.History]). The driver knows which headers the broker itself adds.
-func FailureField(name string) bool {
+func FailureField(name string) bool { return isFailureField(name, dlqformat.Custom{}) }
+
+// FailureFieldOf is [FailureField] for a header of the stored message m. It also knows the headers of the user's own
+// retry code ([Message].Formats), so use it for a fresh copy.
+func FailureFieldOf(m *Message, name string) bool { return isFailureField(name, m.Formats.Custom()) }
+
+func isFailureField(name string, custom dlqformat.Custom) bool {
 	if strings.HasPrefix(name, HeaderPrefix) {
 		return name != HeaderEdited && name != HeaderEditedBy && name != HeaderPart
 	}
-	return dlqformat.FailureField(name)
+	return dlqformat.FailureField(name, custom)
 }
 
-// Renew removes from the headers of a fresh copy what failures have added, and [FailureField] cannot tell by a header's
+// Renew removes from the headers of a fresh copy of m what failures have added, and [FailureField] cannot tell by a header's
 // name. It is for brokers whose headers can be tables. It changes the given map, but copies a nested table before it
 // changes that.
-func Renew(headers map[string]any) { dlqformat.Renew(headers) }
+func Renew(m *Message, headers map[string]any) { dlqformat.Renew(headers, m.Formats.Custom()) }
 
 // FreshBody returns the body for a fresh copy of s. That is the body itself, unless the failure is recorded there, as
 // by dramatiq, Symfony Messenger, Lambda or a site's own JSON wrapper.
@@ -51,7 +57,9 @@ func (s *Stored) FreshBody() []byte {
 		return s.Message.Body
 	}
 	m := s.Message
-	return dlqformat.PayloadOf(dlqformat.DeadLetter{Queue: s.Queue, Type: m.Type, Headers: m.Headers, Body: m.Body, DeadLettered: s.DeadLettered != ""}).Body
+	return dlqformat.PayloadOf(dlqformat.DeadLetter{
+		Queue: s.Queue, Type: m.Type, Headers: m.Headers, Body: m.Body, DeadLettered: s.DeadLettered != "", Custom: m.Formats.Custom(),
+	}).Body
 }
 
 // Unwrapped returns the message from which a fresh copy of s is made. That is s.Message itself,
@@ -61,7 +69,8 @@ func (s *Stored) Unwrapped() (m *Message, priority uint8) {
 	if s.Capture != nil && s.Capture.Reason != "" { // Holdfast has parked it, and wraps nothing
 		return s.Message, 0
 	}
-	original, _ := dlqformat.Unwrap(dlqformat.DeadLetter{Type: s.Message.Type, Headers: s.Message.Headers, Body: s.Message.Body}) // a replay checks that error itself, and refuses
+	letter := dlqformat.DeadLetter{Type: s.Message.Type, Headers: s.Message.Headers, Body: s.Message.Body, Custom: s.Message.Formats.Custom()}
+	original, _ := dlqformat.Unwrap(letter) // a replay checks that error itself, and refuses
 	if original == nil {
 		return s.Message, 0
 	}

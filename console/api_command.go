@@ -57,7 +57,7 @@ func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfe
 	routes := expiry.WithRoute(nil, expiry.Route(m.Native))
 	m.Native = dlqformat.WithBoundQueues(routes, dlqformat.BoundQueues(m.Native))
 	withoutBody := envelope.Append(nil, sensitive.HideAs(&m, secretQueueName))
-	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: withoutBody, Body: m.Message.Body, Hidden: hidden}
+	return envelope.Transfer{Number: number, Broker: m.Message.Formats.Get().Broker, Envelope: withoutBody, Body: m.Message.Body, Hidden: hidden}
 }
 
 // fetchOriginal returns one message with its hidden values, or an error. It does not mask them, because the command

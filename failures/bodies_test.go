@@ -27,11 +27,13 @@ func TestBodies_of_every_form_are_found_but_not_by_hidden_values(t *testing.T) {
 	descriptors, _ := proto.Marshal(&set)
 	path := filepath.Join(t.TempDir(), "order.pb")
 	data, _ := os.ReadFile(dir + "bodies.json")
-	if err = errors.Join(err, os.WriteFile(path, descriptors, 0o600), json.Unmarshal(data, &all),
-		content.LoadSchemas(path+"#Order:"+dir+"order.avsc#order:"+dir+"refund.avsc#refund")); err != nil {
+	err = errors.Join(err, os.WriteFile(path, descriptors, 0o600), json.Unmarshal(data, &all))
+	schemas, schemaErr := content.WithSchemaFiles(nil, path+"#Order:"+dir+"order.avsc#order:"+dir+"refund.avsc#refund")
+	if err = errors.Join(err, schemaErr); err != nil {
 		t.Fatal(err)
 	}
 	onBothDatabases(t, func(s *testStore) {
+		s.Store = s.WithFormats(schemas)
 		must(s, s.SetPolicy(s.ctx, failures.Policy{Hide: failures.Hiding{Fields: []string{"card"}}}, anna))
 		for i, sample := range all[:21] {
 			m := parked("orders", "declined", string(sample.Body))

@@ -262,7 +262,7 @@ func (e *eraser) scanBatch(t *tx, scannedTo int64) int64 {
 func (e *eraser) isToBeErased(m storedMessage, edits []*broker.Stored) bool {
 	found, doubt := e.finder.inMessage(m.Stored)
 	for _, edit := range edits {
-		edit.Message.Broker = m.Message.Broker // selects the schema registry that decodes the body
+		edit.Message.Formats = m.Message.Formats
 		inEdit, doubtOfEdit := e.finder.inMessage(edit)
 		found, doubt = found || inEdit, cmp.Or(doubt, doubtOfEdit)
 	}

@@ -467,7 +467,7 @@ func (c *queueChecker) scan(ctx context.Context, q readcost.Queue, found *queueF
 	}
 	options := triage.ListOptions{Window: triage.WindowOf(q.Depth), ScanLimit: maxHeld}
 	outcome, err := triage.List(ctx, c.driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
-		m.Message.Broker = c.Broker // selects the schema registry that decodes the body
+		m.Message.Formats = m.Message.Formats.OfBroker(c.Broker)
 		found.add(m, c.hasValue(m, q.Name, found))
 		return nil
 	})

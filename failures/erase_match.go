@@ -87,7 +87,7 @@ func wrappedMessage(m *broker.Stored) *broker.Message {
 		return inner
 	}
 	if body := m.FreshBody(); !bytes.Equal(body, m.Message.Body) {
-		return &broker.Message{Body: body, Broker: m.Message.Broker}
+		return &broker.Message{Body: body, Formats: m.Message.Formats}
 	}
 	return nil
 }

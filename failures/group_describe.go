@@ -361,7 +361,7 @@ func (g *Group) addSettingHint(t *tx) {
 		return
 	}
 	for _, m := range g.sampleMessage(t) {
-		letter := dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
+		letter := dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body, Custom: m.Message.Formats.Custom()}
 		g.Hint = cmp.Or(g.Hint, dlqformat.SettingHint(letter, m.DeadLettered))
 	}
 }

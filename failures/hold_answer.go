@@ -212,8 +212,7 @@ func (r *holdRead) reset() {
 func (r *holdRead) add(ctx context.Context, m *broker.Stored) {
 	copied := *m
 	copied.Message = new(*m.Message)
-	// The broker selects the schema registry. With another registry, hidden fields could get other names, and show.
-	copied.Message.Broker = r.source.Broker
+	copied.Message.Formats = m.Message.Formats.OfBroker(r.source.Broker)
 	r.batch = append(r.batch, storedMessage{Stored: &copied, arrivedAt: time.Now()})
 	r.batchBytes += copySize(m)
 	if batchLimits.Full(len(r.batch), r.batchBytes) {

@@ -90,7 +90,7 @@ func (ms Messages) GetHeld(ctx context.Context, in Source, key string) (Message,
 			return Message{}, errorf(ErrConflict, "this held message is too large to open here: use holdfast show on its broker")
 		case len(a.Rows) > 0:
 			m := Message{Summary: a.Rows[0].Summary, Stored: decodeEnvelope(a.Envelope, a.OpenedBody)}
-			m.Stored.Message.Broker = in.Broker // it selects the schema registry
+			m.Stored.Message.Formats = ms.db.formats.OfBroker(in.Broker)
 			return m, nil
 		}
 		for _, leftOut := range a.LeftOut {

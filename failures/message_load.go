@@ -39,14 +39,14 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 	columns := `seq, place, weight, arrived_at, twice, envelope, body`
 	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &encodedEnvelope, &body}
 	// The broker decides which schema registry decodes the body. The rescue of a damaged store does without it.
-	if content.HasBrokerRegistries() && !t.rescuing {
+	if content.HasBrokerRegistries(t.formats) && !t.rescuing {
 		columns += `, (SELECT p.broker FROM {places} p WHERE p.id = place)`
 		into = append(into, &brokerName)
 	}
 	where, args := t.seqIn(seqs)
 	t.Each(`SELECT `+columns+` FROM {messages} WHERE `+where+` ORDER BY seq`, args, into, func() {
 		m.Stored = decodeEnvelope(encodedEnvelope, body)
-		m.Message.Broker = brokerName
+		m.Message.Formats = t.formats.OfBroker(brokerName)
 		all = append(all, m)
 	})
 	hideSecrets(t, all)

@@ -27,7 +27,7 @@ var migrations embed.FS
 func (s *Store) Migrate(ctx context.Context) error {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return s.db.Migrate(ctx, files, func(inner *failuredb.Tx, formerIdentity string) {
-		t := &tx{Tx: inner}
+		t := &tx{Tx: inner, formats: s.db.formats}
 		migrateIdentity(t, formerIdentity, s.db.Identity(inner))
 		migrateServers(t, s.db.Standbys.Timeline())
 		migratePlans(t)

@@ -452,7 +452,7 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 		brokers = slices.Clone(brokers)
 		brokers[0].Policy = s.config.policy.forMirror()
 	}
-	m, err := newMirror(ctx, New(copies), brokers)
+	m, err := newMirror(ctx, New(copies).WithFormats(s.store.db.formats), brokers)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -45,7 +45,7 @@ func (e *Edit) check(stored *broker.Stored, kind Kind) error {
 	if len(e.Body) > MaxEdit && !bytes.Equal(e.Body, m.Body) {
 		return errorf(ErrInvalid, "an edited body has at most %d bytes, not %d", MaxEdit, len(e.Body))
 	}
-	edited := &broker.Message{Body: e.Body, Headers: e.Headers, ContentType: cmp.Or(e.ContentType, m.ContentType)}
+	edited := &broker.Message{Body: e.Body, Headers: e.Headers, ContentType: cmp.Or(e.ContentType, m.ContentType), Formats: m.Formats}
 	if kind != Answer { // a reply does not get the encoding of its request
 		edited.ContentEncoding = m.ContentEncoding
 	}
@@ -236,7 +236,6 @@ func (p *planRecord) firstBody(t *tx, items []planItem) (first FirstBody) {
 func shownBody(rules redact.Rules, m *broker.Stored) string {
 	copied := *m
 	copied.Message = triage.AsReplayed(m)
-	copied.Message.Broker = m.Message.Broker // it selects the schema registry for decoding
 	text := masked.Of(rules, &copied, m.Message).Body().Text
 	shortened := string(text[:min(len(text), maxShownBody)])
 	return strings.ToValidUTF8(strings.ReplaceAll(shortened, "\x00", "\uFFFD"), "\uFFFD")

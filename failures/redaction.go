@@ -477,7 +477,7 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 			m.Stored = original.Stored
 		}
 		for _, edit := range edits {
-			edit.Broker = m.Message.Broker // it selects the schema registry for decoding
+			edit.Formats = m.Message.Formats
 		}
 		versions := edits // the edited forms of the message: written out, or made by the plan's changes
 		if changed, err := changes.Apply(m.Stored, redact.Rules{}); err == nil && len(changes) > 0 {

@@ -82,7 +82,7 @@ type rescuer struct {
 // tryRead runs a read, and reports damage apart from other errors.
 func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, err error) {
 	err = r.db.ReadBeforeMigration(ctx, "rescuing messages", func(t *failuredb.Tx) error {
-		read(&tx{Tx: t, rescuing: true})
+		read(&tx{Tx: t, rescuing: true, formats: r.db.formats})
 		return nil
 	})
 	// A garbled value that does not fit its column gives an error of none of the database's classes.

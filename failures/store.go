@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/database/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -85,6 +86,14 @@ func (s *Store) Durable() *Store {
 	return storeOn(s.db.lasting())
 }
 
+// WithFormats is for the holdfast command. It returns a view of s whose messages have f as their
+// [broker.Message].Formats.
+func (s *Store) WithFormats(f *formats.Formats) *Store {
+	db := s.db
+	db.formats = f
+	return storeOn(db)
+}
+
 // Check returns nil if the store exists and has this program's version. Otherwise it returns
 // [ErrNoStore] or [store.ErrSchema].
 func (s *Store) Check(ctx context.Context) error { return s.db.Check(ctx) }
@@ -102,7 +111,8 @@ type database struct {
 	// are still held on the broker. It may be nil.
 	heldGroups []string
 
-	tracker Tracker // see [Store.WithTracker]
+	tracker Tracker          // see [Store.WithTracker]
+	formats *formats.Formats // see [Store.WithFormats]
 
 	sources *sourceCache // shared by all views
 
@@ -123,7 +133,7 @@ func (d database) lasting() database {
 // scoped adapts fn to package failuredb, and passes this view's limits on to the transaction.
 func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
 	return func(inner *failuredb.Tx) error {
-		t := &tx{Tx: inner, bodies: d.bodies, heldGroups: d.heldGroups}
+		t := &tx{Tx: inner, bodies: d.bodies, heldGroups: d.heldGroups, formats: d.formats}
 		t.scope = d.scope.withNames(t)
 		return fn(t)
 	}
@@ -156,7 +166,8 @@ type tx struct {
 	progress  func(percent int) // see [Tracker]; may be nil
 	rescuing  bool              // [Store.Rescue] is reading a damaged file
 
-	heldGroups []string // as in [database]
+	heldGroups []string         // as in [database]
+	formats    *formats.Formats // as in [database]
 
 	// These cache what the transaction has read.
 	loadedRules   *storedRules   // see [tx.rules]

@@ -42,16 +42,16 @@ var keptHeaders = []string{broker.HeaderExpiration, dlqformat.KafkaTombstoneHead
 func freshHeaders(m *broker.Stored, to broker.Target) map[string]any {
 	var addedByLibrary []string
 	if !parkedByHoldfast(m) {
-		addedByLibrary = dlqformat.AddedFields(m.Message.Headers)
+		addedByLibrary = dlqformat.AddedFields(m.Message.Headers, m.Message.Formats.Custom())
 	}
 	headers := map[string]any{}
 	for name, v := range m.Message.Headers {
-		addedByFailure := broker.FailureField(name) || slices.Contains(addedByLibrary, name)
+		addedByFailure := broker.FailureFieldOf(m.Message, name) || slices.Contains(addedByLibrary, name)
 		if !addedByFailure || slices.Contains(keptHeaders, name) {
 			headers[name] = v
 		}
 	}
-	broker.Renew(headers) // removes the traces of a failure that a header's name does not reveal
+	broker.Renew(m.Message, headers) // removes the traces of a failure that a header's name does not reveal
 	// Add back Holdfast's record of what went wrong, without the counts of attempts.
 	m.History(to).Each(func(name string, v any) { headers[name] = v })
 	if m.Hearsay { // its origin may be forged, and the copy must say so too

@@ -17,7 +17,7 @@ func LargeHeaders(m *broker.Message, fresh bool) bool {
 	const mostBytes, mostHeaders = 114 << 10, 7950
 	size := 0
 	for name, v := range m.Headers {
-		if !fresh || !broker.FailureField(name) {
+		if !fresh || !broker.FailureFieldOf(m, name) {
 			size += len(name) + valueSize(v)
 		}
 	}

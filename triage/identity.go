@@ -24,7 +24,7 @@ var brokerHeaderPattern = regexp.MustCompile(`^(x-death|x-first-death-.*|x-last-
 func hashContent(m *broker.Message) contentHash {
 	headers := maps.Clone(m.Headers)
 	maps.DeleteFunc(headers, func(name string, _ any) bool {
-		return broker.FailureField(name) || brokerHeaderPattern.MatchString(name)
+		return broker.FailureFieldOf(m, name) || brokerHeaderPattern.MatchString(name)
 	})
 	h := sha256.New()
 	_ = json.NewEncoder(h).Encode([]any{m.ID, m.Type, typed.Table(headers)}) // a hash never fails

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -48,6 +49,9 @@ type ImportOptions struct {
 
 	// Veto can refuse single messages, whose lines then count as bad. It is also asked in a dry run, and may be nil.
 	Veto Veto
+
+	// Formats is set by the holdfast command: see [broker.Message].Formats. Leave it nil.
+	Formats *formats.Formats
 
 	// Risks adjust Holdfast's own check of each message.
 	Risks RiskOptions
@@ -122,7 +126,7 @@ func (run *importRun) importLines(ctx context.Context, next func() ([]byte, erro
 
 // beginLine publishes the message of a line, unless its queue has it already. It does not wait for the confirmation.
 func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
-	e, m, err := readEntry(line, run.Queue)
+	e, m, err := readEntry(line, run.Queue, run.Formats)
 	if err != nil {
 		return importedLine{err: err, unsendable: true}
 	}

@@ -12,13 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // readEntry reads a line of an export, and rebuilds its message. to is the queue into which the message will be
 // imported, or "" for the queue in which it was. The result has failure headers that keep its origin and its error: see
 // import_origin.go.
-func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
+func readEntry(line []byte, to string, f *formats.Formats) (e Entry, m *broker.Message, err error) {
 	var raw struct {
 		Headers json.RawMessage `json:"headers"`
 		Store   json.RawMessage `json:"store"`
@@ -41,7 +42,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	m = &broker.Message{
 		Body: e.Body, ID: e.MessageID, CorrelationID: e.CorrelationID, ReplyTo: e.ReplyTo, ContentType: e.ContentType,
 		ContentEncoding: e.ContentEncoding, Type: e.MessageType, AppID: e.AppID, Timestamp: e.Timestamp, Priority: e.Priority,
-		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}, Wire: e.Wire,
+		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}, Wire: e.Wire, Formats: f,
 	}
 	if m.Headers, err = typed.Unmarshal(raw.Headers); err != nil {
 		return e, nil, fmt.Errorf("triage: %w", err)

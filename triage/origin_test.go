@@ -186,7 +186,7 @@ func describeMessage(m *broker.Stored) string {
 		line("direct", a.Target.Direct)
 	}
 	fresh := maps.Clone(m.Message.Headers)
-	broker.Renew(fresh)
+	broker.Renew(m.Message, fresh)
 	for _, name := range slices.Sorted(maps.Keys(m.Message.Headers)) {
 		if v, kept := fresh[name]; !kept || broker.FailureField(name) {
 			line("without", name)

@@ -47,7 +47,7 @@ func readExported(line []byte) (*broker.Stored, error) {
 	if len(bytes.TrimSpace(line)) == 0 || head.Type == "summary" {
 		return nil, nil
 	}
-	e, m, err := readEntry(line, "")
+	e, m, err := readEntry(line, "", nil)
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func isDeadLettered(m *broker.Stored) bool {
 func deadLetterOf(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
-		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "", Custom: m.Message.Formats.Custom(),
 	}
 }
 
@@ -73,7 +73,7 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 		return at
 	}
 	libraryTime := dlqformat.Read(deadLetterOf(m)).FailedAt
-	if libraryTime.IsZero() && cameFromKafka(m.Message.Headers) {
+	if libraryTime.IsZero() && cameFromKafka(m.Message) {
 		libraryTime = m.Message.Timestamp // on Kafka, fall back on the timestamp of the dead letter itself
 	}
 	if libraryTime.After(at) && isPlausibleTime(libraryTime) {
@@ -88,8 +88,8 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 	return at
 }
 
-func cameFromKafka(headers map[string]any) bool {
-	return dlqformat.IsKafkaRecord(headers) || dlqformat.KafkaSourceOf(headers).Topic != ""
+func cameFromKafka(m *broker.Message) bool {
+	return dlqformat.IsKafkaRecord(m.Headers) || dlqformat.KafkaSourceOf(m.Headers, m.Formats.Custom()).Topic != ""
 }
 
 // isPlausibleTime reports whether t lies after 1970, and less than a day in the future. A made-up time could otherwise

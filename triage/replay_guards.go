@@ -51,7 +51,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	lastAttemptHeaders, hasComqCounter := dlqformat.LastAttempt(m.Message.Headers)
 	switch {
 	case library == ownRetryLoopName: // keep the used-up counter, so that a copy which fails is dead-lettered at once
-		maps.Copy(a.Stamp, dlqformat.GuessedCounters(m.Message.Headers))
+		maps.Copy(a.Stamp, dlqformat.GuessedCounters(m.Message.Headers, m.Message.Formats.Custom()))
 	case hasComqCounter: // keep a final count, with which the library comq rejects a failed copy and publishes no retry
 		maps.Copy(a.Stamp, lastAttemptHeaders)
 	case from.isDirect(): // it first came through the default exchange, so the copy can do the same
@@ -89,6 +89,6 @@ func Republisher(m *broker.Stored) string {
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	lastAttemptHeaders, _ := dlqformat.LastAttempt(a.Stamp)
 	usesHoldfastExchange := a.Target.Queue != "" && !a.Target.Direct
-	hasRetriesLeft := lastAttemptHeaders == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 // see guardAgainstLoss
+	hasRetriesLeft := lastAttemptHeaders == nil && len(dlqformat.GuessedCounters(a.Stamp, m.Message.Formats.Custom())) == 0 // see guardAgainstLoss
 	return usesHoldfastExchange && hasRetriesLeft && Republisher(m) != ""
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Broker is SQS in one region, as one identity sees it. It may be used from
@@ -26,7 +28,12 @@ type Broker struct {
 	urls       map[string]string   // caches the URLs of queues, by the caller's spelling: a name, a URL or an ARN
 	listedAt   time.Time           // when urls last got all queues of the account; see wasJustMissing
 	identities map[string]identity // caches the one spelling of each queue, by the caller's; see identify
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 // Open checks conf but does not call SQS: the first consumer's session reports an outage or refused credentials. An
 // error is of class [broker.ErrConfig] and has one line for each fault.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 func sampleCapture() *broker.Capture {
@@ -308,11 +309,12 @@ func TestADeadLetterAmongTheParkedCannotBringItsOwnCapture(t *testing.T) {
 }
 
 func TestARemovedHeaderLeavesTheEnvelope(t *testing.T) {
-	defer dlqformat.Use(dlqformat.Custom{Remove: []string{"tags"}})()
 	const tags = `,"tags":{"Type":"String","Value":"a"}`
 	body := `{"Type":"Notification","MessageId":"1","TopicArn":"arn:t","Message":"m","MessageAttributes":{"n":{"Type":"Number","Value":"7"}` + tags + `}}`
 	l := parseRawMessage(types.Message{Body: &body}, false)
-	forms, err := new(Broker).copiesForAction(l, &broker.Stored{Message: new(l.decode())}, broker.Action{Fresh: true}, "orders")
+	m := l.decode()
+	m.Formats = &formats.Formats{Headers: dlqformat.Custom{Remove: []string{"tags"}}}
+	forms, err := new(Broker).copiesForAction(l, &broker.Stored{Message: &m}, broker.Action{Fresh: true}, "orders")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -79,7 +79,7 @@ func restoreRaw(m *broker.Stored, keepEnvelopes bool) (*rawMessage, error) {
 	original, _ := native.attributesOf(&unedited)
 	needsNewBody := msg.body == "" || !bytes.Equal(unedited.Body, m.Message.Body) // it was not saved, or was edited
 	if needsNewBody || !reflect.DeepEqual(original, edited) {
-		msg.rewrite(m.Message.Body, original, edited)
+		msg.rewrite(m.Message, original, edited)
 	}
 	msg.packed.Fields = fields
 	return msg, nil

@@ -16,7 +16,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // changesIfReencoded reports whether msg may change if it is decoded and published again. If so, its original form must
@@ -33,9 +32,10 @@ func (msg *rawMessage) changesIfReencoded() bool {
 	return msg.sns != nil || len(msg.attributes) == maxAttributes
 }
 
-// rewrite applies an edit to msg. body is the decoded body after the edit. before and after are the attributes as the
+// rewrite applies an edit to msg. edited is the decoded message after the edit. before and after are the attributes as the
 // operator sees them, so they include those inside an SNS envelope. Only the attributes that differ are touched.
-func (msg *rawMessage) rewrite(body []byte, before, after attributes) {
+func (msg *rawMessage) rewrite(edited *broker.Message, before, after attributes) {
+	body := edited.Body
 	// msg.body is empty if it was not saved, because encoding the decoded body reproduces it.
 	needsNewBody := msg.body == "" || !bytes.Equal(msg.decode().Body, body)
 	if msg.sns == nil {
@@ -60,7 +60,7 @@ func (msg *rawMessage) rewrite(body []byte, before, after attributes) {
 		switch {
 		case wanted && !onMessage: // it is new, or only in the envelope
 			changeAttribute(envelopeAttrs, name, after)
-		case !wanted && !staysInEnvelope(name):
+		case !wanted && !staysInEnvelope(edited, name):
 			delete(envelopeAttrs, name)
 		}
 	}
@@ -74,14 +74,13 @@ func (msg *rawMessage) rewrite(body []byte, before, after attributes) {
 
 // staysInEnvelope reports whether an envelope keeps an attribute that the edited message lacks. That is so for the
 // headers that record a failure, unless the user has asked to remove them, as with holdfast replay --remove-header.
-func staysInEnvelope(name string) bool {
-	return broker.FailureField(name) && !slices.Contains(dlqformat.InUse().Remove, name)
+func staysInEnvelope(m *broker.Message, name string) bool {
+	return broker.FailureFieldOf(m, name) && !slices.Contains(m.Formats.Custom().Remove, name)
 }
 
 // withoutRemovedHeaders returns msg without those attributes in its SNS envelope that the user's settings remove from
 // each replay ([dlqformat.Custom].Remove). It does not change msg.
-func (msg *rawMessage) withoutRemovedHeaders() *rawMessage {
-	names := dlqformat.InUse().Remove
+func (msg *rawMessage) withoutRemovedHeaders(names []string) *rawMessage {
 	if len(names) == 0 {
 		return msg
 	}

@@ -190,7 +190,7 @@ func (s *storedReader) toStored(ctx context.Context, msg *rawMessage) (*broker.S
 		m.Attempt = capture.Attempt
 		m.Lap = capture.Lap // how often it was held
 	}
-	stored := &broker.Stored{Message: &m, Queue: s.queue, Capture: capture, CaptureErr: err}
+	stored := s.broker.formats.Attach(&broker.Stored{Message: &m, Queue: s.queue, Capture: capture, CaptureErr: err})
 	if msg.deadLetterSourceARN != "" {
 		stored.DeadLettered = "maxReceiveCount" // the reason, as operators see it
 	}
@@ -238,7 +238,7 @@ func (b *Broker) copiesForAction(msg *rawMessage, stored *broker.Stored, action 
 	fieldSets := []map[string]any{} // Holdfast's fields for each form
 	if action.Fresh {
 		msg, attrs = freshMessage(msg, stored)
-		msg = msg.withoutRemovedHeaders()
+		msg = msg.withoutRemovedHeaders(stored.Message.Formats.Custom().Remove)
 		fieldSets = append(fieldSets, fieldsOf(stored.History(action.Target)), nil) // with its history, and without
 	} else {
 		// Without a capture there is one form. With one, two replace it: with the whole capture, and with its
@@ -274,26 +274,26 @@ func (b *Broker) copiesForAction(msg *rawMessage, stored *broker.Stored, action 
 // unchanged, but other libraries and AWS services may add attributes, or wrap the body in a report of the failure.
 func freshMessage(msg *rawMessage, stored *broker.Stored) (*rawMessage, attributes) {
 	if stored.Capture != nil && stored.Capture.Reason != "" { // Reason says why a Holdfast consumer has parked it
-		return msg, withoutFailure(msg.attributes)
+		return msg, withoutFailure(stored.Message, msg.attributes)
 	}
 	fresh := *msg
 	fresh.sns = parseSNSEnvelope(msg.body)
 	m := fresh.decode()
-	deadLetter := dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body, DeadLettered: stored.DeadLettered != ""}
+	deadLetter := dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body, DeadLettered: stored.DeadLettered != "", Custom: stored.Message.Formats.Custom()}
 	payload := dlqformat.PayloadOf(deadLetter)
 	wasWrapped := !bytes.Equal(payload.Body, m.Body)
 	// added names the attributes of a failure that withoutFailure misses, since their names alone are too common.
 	var added []string
 	if !deadLetter.DeadLettered { // a library or a service has sent it here, not a redrive policy
-		added = dlqformat.AddedFields(m.Headers)
+		added = dlqformat.AddedFields(m.Headers, deadLetter.Custom)
 	}
-	attrs := withoutFailure(msg.attributes)
+	attrs := withoutFailure(stored.Message, msg.attributes)
 	// An envelope is removed if SNS has only carried the report of the failure.
 	if fresh.sns != nil {
 		if !dlqformat.ReportedThroughSNS(deadLetter) { // the consumer got this envelope too, so it stays
 			return msg, attrs
 		}
-		attrs = withoutFailure(fresh.sns.attributes())
+		attrs = withoutFailure(stored.Message, fresh.sns.attributes())
 		delete(attrs, packedName)
 		fresh.body = *fresh.sns.Message
 	}
@@ -369,10 +369,10 @@ func (b *Broker) bareCopy(msg *rawMessage, attrs attributes, action broker.Actio
 }
 
 // withoutFailure leaves out the attributes that record a failure, whether Holdfast or another library has added them.
-func withoutFailure(a attributes) attributes {
+func withoutFailure(m *broker.Message, a attributes) attributes {
 	out := make(attributes, len(a))
 	for name, v := range a {
-		if !broker.FailureField(name) {
+		if !broker.FailureFieldOf(m, name) {
 			out[name] = v
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Broker is Pub/Sub as one project sees it. Its connection is made when the first session (one consumer's attachment to
@@ -28,7 +30,12 @@ type Broker struct {
 
 	mu   sync.Mutex
 	lost map[string][]lostDelivery // by the full name of the consumed subscription (the "source")
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 var errBrokerClosed = fmt.Errorf("gcppubsub: %w", broker.ErrClosed)
 

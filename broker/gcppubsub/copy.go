@@ -210,7 +210,7 @@ func repack(attrs map[string]string) {
 // and their times, without what decides about retries or where a replay goes.
 func importedAttributes(msg *pubsubpb.PubsubMessage, from broker.Origin) map[string]string {
 	// Take everything but failure headers from the unfolded message. Then add back those that were outside the fold.
-	attrs := copyHeaders(unfoldAttributes(msg).GetAttributes(), exceptFailureHeaders)
+	attrs := copyHeaders(unfoldAttributes(msg).GetAttributes(), func(name string) bool { return !broker.FailureField(name) })
 	maps.Copy(attrs, copyHeaders(msg.GetAttributes(), func(name string) bool { return !isChunk(name, attrFolded) }))
 	if c, _ := readCapture(attrs, anyQueue); c != nil && c.Origin != from {
 		attrs = copyHeaders(attrs, exceptCapture)

@@ -160,9 +160,11 @@ func copyHeaders(a map[string]string, want func(name string) bool) map[string]st
 //     which the driver has packed those or other headers as JSON.
 //   - allHeaders drops nothing.
 //   - exceptFailureHeaders drops the failure headers of Holdfast and of other libraries.
-func exceptCapture(name string) bool        { return !broker.CaptureField(name) && !isPacked(name) }
-func allHeaders(string) bool                { return true }
-func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
+func exceptCapture(name string) bool { return !broker.CaptureField(name) && !isPacked(name) }
+func allHeaders(string) bool         { return true }
+func exceptFailureHeaders(m *broker.Message) func(name string) bool {
+	return func(name string) bool { return !broker.FailureFieldOf(m, name) }
+}
 
 // copyOf is a message to publish: body and ordering key of p, and attributes.
 func copyOf(p *pubsubpb.PubsubMessage, attributes map[string]string) *pubsubpb.PubsubMessage {

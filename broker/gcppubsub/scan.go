@@ -323,7 +323,7 @@ func (s *storedReader) toStored(at scannedSubscription, raw *pubsubpb.PubsubMess
 			m.Origin.Queue = from.queue
 		}
 	}
-	return &broker.Stored{Message: &m, Queue: s.queue, Capture: capture, CaptureErr: err, DeadLettered: deadLetterReason}
+	return s.broker.formats.Attach(&broker.Stored{Message: &m, Queue: s.queue, Capture: capture, CaptureErr: err, DeadLettered: deadLetterReason})
 }
 
 // copyForAction makes the copy of raw that an action asks for. A fresh copy starts again, with only the history of its
@@ -335,7 +335,7 @@ func (s *storedReader) toStored(at scannedSubscription, raw *pubsubpb.PubsubMess
 func (dest destination) copyForAction(raw *pubsubpb.PubsubMessage, stored *broker.Stored, trusted bool, action broker.Action) *pubsubpb.PubsubMessage {
 	keepHeader := allHeaders
 	if action.Fresh {
-		keepHeader = exceptFailureHeaders
+		keepHeader = exceptFailureHeaders(stored.Message)
 	}
 	bare := copyOf(raw, copyHeaders(raw.GetAttributes(), keepHeader))
 	// The handler's record of an earlier dead-lettering is passed on only if the copy returns to that handler.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Broker is one JetStream account. Each of its sessions consumes one source, which is a pull consumer named
@@ -29,7 +31,12 @@ type Broker struct {
 	mu      sync.Mutex
 	lost    map[source][]lostDelivery // for the next session to nak
 	clients map[source]observedClient // whether Holdfast or another client was last seen to read each source
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 var errBrokerClosed = fmt.Errorf("jetstream: %w", broker.ErrClosed)
 

@@ -128,7 +128,7 @@ func TestCopyWithCaptureReplacesTheOldOne(t *testing.T) {
 func TestAFreshCopyDropsFailureHeaders(t *testing.T) {
 	t.Parallel()
 	m := copyWithCapture("s", nats.Header{"own": {"1"}, "rejectionReason": {"x"}}, nil, newCapture("e"))
-	if got := slices.Collect(maps.Keys(copyHeaders(m.Header, exceptFailureHeaders))); !slices.Equal(got, []string{"own"}) {
+	if got := slices.Collect(maps.Keys(copyHeaders(m.Header, exceptFailureHeaders(new(broker.Message))))); !slices.Equal(got, []string{"own"}) {
 		t.Errorf("left: %q", got)
 	}
 }

@@ -163,7 +163,7 @@ func (b *Broker) scanDeadLetters(ctx context.Context, queue string, run *sift.Ru
 		if err != nil {
 			return mover.Finish(err)
 		}
-		if scanIsOver := mover.Visit(ctx, letter.stored(queue), scannedLetter{letter, queue, r}); scanIsOver {
+		if scanIsOver := mover.Visit(ctx, b.formats.Attach(letter.stored(queue)), scannedLetter{letter, queue, r, &b.formats}); scanIsOver {
 			break
 		}
 	}
@@ -173,8 +173,9 @@ func (b *Broker) scanDeadLetters(ctx context.Context, queue string, run *sift.Ru
 // scannedLetter implements [sift.Message].
 type scannedLetter struct {
 	*deadLetter
-	queue  string
-	router *router
+	queue   string
+	router  *router
+	formats *sift.Formats
 }
 
 // Begin sends the copy that action asks for. It sends none of a dead letter that could not be removed afterwards. For a
@@ -186,7 +187,7 @@ func (l scannedLetter) Begin(ctx context.Context, action broker.Action) (confirm
 	if l.unremovable != nil || action.Verb == broker.VerbDrop {
 		return nil, l.unremovable
 	}
-	original := l.stored(l.queue)
+	original := l.formats.Attach(l.stored(l.queue))
 	copied := copyForAction(original, l.raw, action)
 	to, stream, err := l.router.address(ctx, copied, action.Target, original)
 	if err != nil {
@@ -254,7 +255,7 @@ func (d deadLetterDrain) Fetch(ctx context.Context, room broker.Batch, _ bool) (
 }
 
 func (d deadLetterDrain) Read(_ context.Context, l *deadLetter) (*broker.Stored, error) {
-	m := l.stored(d.queue)
+	m := d.broker.formats.Attach(l.stored(d.queue))
 	m.Ref = l.ref
 	m.Redelivered = true // reading leaves no trace, so another drain may have stored it already
 	return m, nil

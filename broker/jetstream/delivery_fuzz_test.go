@@ -26,7 +26,7 @@ func FuzzNewDelivery(f *testing.F) {
 		if d.message.Attempt < 1 || d.facts.Crashes < 0 || string(d.message.Body) != "body" {
 			t.Errorf("%+v, %+v", d.message, d.facts)
 		}
-		if copied := decodeMessage(copyHeaders(raw.Header, exceptFailureHeaders), raw.Data); copied.Attempt != 1 {
+		if copied := decodeMessage(copyHeaders(raw.Header, exceptFailureHeaders(new(broker.Message))), raw.Data); copied.Attempt != 1 {
 			t.Errorf("a copy is attempt %d", copied.Attempt)
 		}
 	})

@@ -69,7 +69,7 @@ func (b *Broker) Drain(ctx context.Context, queue string, limits broker.Batch, k
 	if err := c.makeConsumer(ctx, marker, drainConfig(marker, filter, "Holdfast: a failure store drains "+queue)); err != nil {
 		return err
 	}
-	reader := &drainReader{conn: c, names: b.names, queue: queue, ref: ref}
+	reader := &drainReader{formats: &b.formats, conn: c, names: b.names, queue: queue, ref: ref}
 	if err := reader.open(ctx, from...); err != nil {
 		return err
 	}
@@ -146,6 +146,8 @@ type drainReader struct {
 	names names    // of Holdfast's own streams
 	queue string   // the name of the queue that is drained
 	ref   queueRef // that name, parsed
+
+	formats *sift.Formats
 
 	// consumers has the settings of the JetStream consumers to pull from, in this order. An application's queue has two:
 	// Holdfast's consumer of the retries that are due, and then the application's own. Other queues have one.
@@ -306,7 +308,7 @@ func (t *drainReader) Read(ctx context.Context, m *drainedMessage) (s *broker.St
 	if err != nil {
 		return nil, err
 	}
-	s = t.ref.toStored(t.queue, &m.RawStreamMsg, own)
+	s = t.formats.Attach(t.ref.toStored(t.queue, &m.RawStreamMsg, own))
 	s.Ref = messageRef(m.stream, &m.RawStreamMsg)
 	s.Redelivered = m.redelivered
 	s.Native = nativeFields(m.Header, s.Message) // what decoding has lost, so that the message can be rebuilt

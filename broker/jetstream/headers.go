@@ -211,7 +211,9 @@ func exceptCapture(name string) bool { return !broker.CaptureField(name) }
 
 func allHeaders(string) bool { return true }
 
-func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
+func exceptFailureHeaders(m *broker.Message) func(name string) bool {
+	return func(name string) bool { return !broker.FailureFieldOf(m, name) }
+}
 
 // setOriginHeaders records the origin of a copy that has no failure headers.
 func setOriginHeaders(h nats.Header, stream, key string) {

@@ -232,7 +232,7 @@ func (s *scanRun) forPick(seqRange *sequenceRange, raw *jetstream.RawStreamMsg) 
 
 // toStored converts a message to the form that an operator sees.
 func (s *scanRun) toStored(seqRange *sequenceRange, raw *jetstream.RawStreamMsg) *broker.Stored {
-	return s.source.toStored(s.queue, raw, seqRange.ownNames != nil)
+	return s.broker.formats.Attach(s.source.toStored(s.queue, raw, seqRange.ownNames != nil))
 }
 
 // toStored reads a message in a queue of s. own says that it is in one of Holdfast's streams, where its headers
@@ -313,7 +313,7 @@ func (scanned scannedMessage) Begin(ctx context.Context, action broker.Action) (
 func copyForAction(original *broker.Stored, raw *jetstream.RawStreamMsg, action broker.Action) outgoing {
 	keepHeader, failureHeaders := exceptCapture, original.Capture // writeCapture adds the capture again
 	if action.Fresh {
-		keepHeader = exceptFailureHeaders                                   // also drops what other libraries have added on a failure
+		keepHeader = exceptFailureHeaders(original.Message)                 // also drops what other libraries have added on a failure
 		failureHeaders = original.History(action.Target)                    // its origin has the target's queue and key
 		if action.Target.Queue != "" && isDeadLetterQueue(original.Queue) { // or the dead-letter stream would pass for its origin
 			failureHeaders.Origin.Exchange = streamOf(action.Target.Queue)

@@ -81,7 +81,7 @@ func (s *suspectSearch) addCaveat(format string, args ...any) {
 // toStored decodes a message of the service's stream.
 func (s *suspectSearch) toStored(raw *jetstream.RawStreamMsg) *broker.Stored {
 	const inOwnStream = false // so failure headers on it are not trusted: any producer could have written them
-	return s.source.toStored(s.Queue, raw, inOwnStream)
+	return s.broker.formats.Attach(s.source.toStored(s.Queue, raw, inOwnStream))
 }
 
 // add records raw as a suspect. Its id is its stream sequence, unless suspect has one.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Broker is one Kafka cluster. Its connections are made when they are needed. It may be used from many goroutines at once.
@@ -32,7 +34,12 @@ type Broker struct {
 	marks    *markStore
 
 	closeOnce sync.Once
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 // Open checks conf but does not connect: if the cluster is down, the first session reports it. An error is of class
 // [broker.ErrConfig] and has one line for each fault.

@@ -177,7 +177,7 @@ func (i *copyInspector) readBy(ctx context.Context, m *broker.Stored) (string, e
 // suspect is the group facts.ReadBy. That it has read m is no proof, because most readers of dead letters only log,
 // alert or archive. If no such record is found, facts.SourceSearch tells people how the search has ended.
 func (i *copyInspector) lookForRedrive(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) {
-	original := dlqformat.DeadLetter{Headers: m.Message.Headers, Body: m.Message.Body}.KafkaSource()
+	original := failedRecordOf(m.Message)
 	// If the dead letter does not name its source, take the replay's target. Exchange is a topic.
 	topic, _, _ := strings.Cut(cmp.Or(original.Topic, to.Queue, to.Exchange), "/")
 	if i.sources[topic] == nil {
@@ -249,7 +249,7 @@ func (i *copyInspector) superseded(ctx context.Context, m *broker.Stored, target
 	original := dlqformat.KafkaPosition(m.Message.Headers) // where Holdfast first read it
 	if original.Topic != to.name {
 		// That was elsewhere, as in a dead-letter topic. So ask the headers of the library that put it there.
-		original = dlqformat.DeadLetter{Headers: m.Message.Headers, Body: m.Message.Body}.KafkaSource()
+		original = failedRecordOf(m.Message)
 	}
 	return topic.hasNewer(ctx, key, m.FreshBody(), original)
 }

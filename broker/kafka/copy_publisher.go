@@ -178,9 +178,14 @@ func freshRecord(r record, m *broker.Stored) record {
 	}
 	var added []string
 	if m.Capture == nil || m.Capture.Reason == "" { // only a parked record has a reason
-		added = dlqformat.AddedFields(m.Message.Headers)
+		added = dlqformat.AddedFields(m.Message.Headers, m.Message.Formats.Custom())
 	}
-	return r.without(func(name string) bool { return broker.FailureField(name) || slices.Contains(added, name) })
+	return r.without(func(name string) bool { return broker.FailureFieldOf(m.Message, name) || slices.Contains(added, name) })
+}
+
+// failedRecordOf returns the position at which m has failed, as the library that dead-lettered it has recorded it.
+func failedRecordOf(m *broker.Message) dlqformat.KafkaSource {
+	return dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body, Custom: m.Formats.Custom()}.KafkaSource()
 }
 
 // firstPartition returns the partition that a record had in its source. A copy keeps it, because the record's producer
@@ -192,7 +197,7 @@ func firstPartition(m *broker.Message, r record, target broker.Target) partition
 	}
 	// It was first read in a topic other than the target's, such as a dead-letter topic. The headers of the library that
 	// put it there may name its source. If they name no partition, that is negative, and the key chooses one.
-	from := dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}.KafkaSource()
+	from := failedRecordOf(m)
 	if from.Topic != "" && from.Partition <= math.MaxInt32 {
 		return partitionID{from.Topic, int32(max(from.Partition, partitionByKey))}
 	}

@@ -120,7 +120,7 @@ func (d *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) (
 // Read returns r as a message. Its Ref identifies the record, also if the topic is made again and repeats its offsets.
 // The topic's id ensures that, or else the record's timestamp.
 func (d *drainReader) Read(_ context.Context, r waitingRecord) (*broker.Stored, error) {
-	m := r.stored(d.topic)
+	m := d.broker.formats.Attach(r.stored(d.topic))
 	m.Ref = fmt.Sprintf("%x-%d-%d", r.log.topicID, r.Partition, r.Offset)
 	m.Redelivered = true // a drain may have read it before, and Kafka does not say
 	if !r.log.hasTopicID() {

@@ -125,7 +125,7 @@ func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) er
 		if err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		m := r.stored(s.backlog.queue)
+		m := s.broker.formats.Attach(r.stored(s.backlog.queue))
 		passOver, err := s.leavesToConsumer(ctx, r, m.Message.Origin.Queue)
 		if err != nil {
 			return err

@@ -225,8 +225,8 @@ func (b *Broker) beginsWithDeadLetter(ctx context.Context, topic string) (bool, 
 	if m == nil {
 		return false, ignoreMissing(err)
 	}
-	letter := dlqformat.DeadLetter{Queue: topic, Headers: m.Message.Headers, Body: m.Message.Body}
-	return dlqformat.Read(letter).Error != "" || dlqformat.KafkaSourceOf(letter.Headers).Topic != "", nil
+	letter := dlqformat.DeadLetter{Queue: topic, Headers: m.Message.Headers, Body: m.Message.Body, Custom: b.formats.Load().Custom()}
+	return dlqformat.Read(letter).Error != "" || dlqformat.KafkaSourceOf(letter.Headers, letter.Custom).Topic != "", nil
 }
 
 // ignoreMissing drops the error about a topic that is gone, or that belongs to Holdfast under another namespace

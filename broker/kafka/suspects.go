@@ -177,7 +177,7 @@ func suspectID(r waitingRecord) string {
 // suspect returns partial with the id and the content of r, and remembers r for parking.
 func (s *suspectSearch) suspect(r waitingRecord, partial queues.Suspect) queues.Suspect {
 	partial.ID = suspectID(r)
-	partial.Stored = r.stored(s.Queue)
+	partial.Stored = s.broker.formats.Attach(r.stored(s.Queue))
 	s.records[partial.ID] = r
 	return partial
 }
@@ -396,7 +396,7 @@ func (s *recordSelection) searchPartition(ctx context.Context, p partitionLog) e
 
 // pick numbers r, and reports whether it is selected.
 func (s *recordSelection) pick(r waitingRecord) bool {
-	m := r.stored(s.Queue)
+	m := s.broker.formats.Attach(r.stored(s.Queue))
 	m.Position = s.position
 	if s.position != queues.NoPosition {
 		s.position++

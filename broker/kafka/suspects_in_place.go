@@ -45,7 +45,8 @@ func (b *Broker) findSuspectsInPlace(ctx context.Context, search queues.Search) 
 			return nil, err
 		}
 		w := r.inPlace
-		m := queues.Suspect{Stored: r.stored(hold.topic), ID: w.suspectID(), Likely: true, Why: "it has failed, and the later records of its key wait for it"}
+		stored := b.formats.Attach(r.stored(hold.topic))
+		m := queues.Suspect{Stored: stored, ID: w.suspectID(), Likely: true, Why: "it has failed, and the later records of its key wait for it"}
 		m.Position = queues.NoPosition
 		ids := []string{m.ID, w.position, fmt.Sprintf("%s/%d/%d", w.topic, w.index, w.offset)}
 		if w.topic == queue.topic {

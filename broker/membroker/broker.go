@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Broker is one client of a broker in memory. It is safe for concurrent use.
@@ -14,7 +16,12 @@ import (
 type Broker struct {
 	server *server
 	closed bool // guarded by the server's lock
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 // New makes an empty broker.
 func New(opts ...Option) *Broker {

@@ -99,7 +99,7 @@ func (scan *scanRun) drainOne() (*broker.Stored, <-chan struct{}, error) {
 	e := q.take()
 	scan.taken = append(scan.taken, e)
 	const noPosition = 0
-	m := e.stored(q.name, noPosition)
+	m := scan.broker.formats.Attach(e.stored(q.name, noPosition))
 	// A batch that went back is drained again, and the failure store must recognise its messages. So Ref and Message
 	// are the same in each delivery, and only the Stored around them says that it is a redelivery.
 	m.Ref = s.id + "-" + strconv.FormatUint(e.seq, 10)

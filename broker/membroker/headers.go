@@ -31,13 +31,15 @@ func withCapture(headers map[string]any, c *broker.Capture) map[string]any {
 	return out
 }
 
-// freshHeaders returns the headers for a replayed copy whose attempts start again. It removes the headers that Holdfast
+// freshHeaders returns the headers for a replayed copy of m whose attempts start again. It removes the headers that Holdfast
 // or other libraries have added at a failure, and writes history, the record of the past failure, instead. The header
 // that keeps the original's expiration stays, as on RabbitMQ.
-func freshHeaders(headers map[string]any, history *broker.Capture) map[string]any {
+func freshHeaders(m *broker.Message, headers map[string]any, history *broker.Capture) map[string]any {
 	out := maps.Clone(headers)
-	maps.DeleteFunc(out, func(name string, _ any) bool { return broker.FailureField(name) && name != broker.HeaderExpiration })
-	broker.Renew(out) // cleans up what is left, such as failure records inside nested tables
+	maps.DeleteFunc(out, func(name string, _ any) bool {
+		return broker.FailureFieldOf(m, name) && name != broker.HeaderExpiration
+	})
+	broker.Renew(m, out) // cleans up what is left, such as failure records inside nested tables
 	return withCapture(out, history)
 }
 

@@ -57,7 +57,7 @@ func (b *Broker) Sift(
 		if e == nil { // the queue is empty, or err says why the scan has ended
 			break
 		}
-		m := e.stored(queue, run.Sum.Seen)
+		m := b.formats.Attach(e.stored(queue, run.Sum.Seen))
 		over := mover.Visit(ctx, m, scannedMessage{scanRun: scan, entry: e, stored: m})
 		if over {
 			break
@@ -218,7 +218,7 @@ func (e *entry) copyFor(m *broker.Stored, a broker.Action) *entry {
 	toQueue := a.Target.Queue != ""
 	c.trusted = toQueue && (a.Fresh || e.trusted)
 	if a.Fresh {
-		c.message.Headers = freshHeaders(from.Headers, m.History(a.Target))
+		c.message.Headers = freshHeaders(m.Message, from.Headers, m.History(a.Target))
 		c.message.Body = slices.Clone(m.FreshBody()) // without a record of the failure that a library has put there
 	}
 	c.message.Headers = withStamp(c.message.Headers, a.Stamp) // extra headers, such as the id of the replay

@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -50,7 +52,12 @@ type Broker struct {
 	keepsKeyByQueue sync.Map       // the bool that [Broker.keepsKey] has returned for each source with a declared layout
 	amqp10Queues    sync.Map       // the queues that a scan has read over AMQP 1.0, so that later scans expect such messages
 	connUsers       sync.WaitGroup // calls and goroutines that use the connections; Close waits for them
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 var _ broker.ReceiptSender = (*session)(nil)
 

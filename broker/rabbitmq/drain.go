@@ -279,7 +279,8 @@ func (dc *drainChannel) start() (*drainBuffer, error) {
 	buf := &drainBuffer{ready: make(chan bufferedMessage, prefetch), maxBytes: int64(dc.memoryLimit()), share: dc.share}
 	go buf.fill(feed, func(d *amqp.Delivery) *broker.Stored {
 		// withRoutes may add the queues to which the message's original exchange and key lead.
-		return dc.broker.withRoutes(dc.cleanupCtx, storedFromDelivery(d, namesOf(dc.broker.conf.Namespace), dc.conn.server, dc.queue))
+		m := storedFromDelivery(d, namesOf(dc.broker.conf.Namespace), dc.conn.server, dc.queue)
+		return dc.broker.withRoutes(dc.cleanupCtx, dc.broker.formats.Attach(m))
 	})
 	return buf, nil
 }

@@ -98,12 +98,12 @@ func isOwnHeader(name string) bool {
 
 // keptOnFreshCopy reports whether a header goes on a copy that starts again as a new message, as in a replay. Such a
 // copy loses what failures have added, but keeps the records of the original's expiration, user-id and cut headers.
-func keptOnFreshCopy(name string) bool {
+func keptOnFreshCopy(m *broker.Message, name string) bool {
 	switch name {
 	case broker.HeaderExpiration, headerUserID, headerCut:
 		return true
 	}
-	return !isBrokerHeader(name) && !broker.FailureField(name) // FailureField also covers other libraries' headers
+	return !isBrokerHeader(name) && !broker.FailureFieldOf(m, name) // which also covers other libraries' headers
 }
 
 // routingHeaders maps the headers from which RabbitMQ takes more routing keys to the names under which copies carry

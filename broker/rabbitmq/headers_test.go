@@ -30,7 +30,7 @@ func TestStrip(t *testing.T) {
 		result []string
 	}{
 		"a copy":      {keptOnCopy, slices.Concat(plain, rejection, ours)},
-		"a fresh one": {keptOnFreshCopy, append(plain, broker.HeaderExpiration, headerUserID, headerCut)},
+		"a fresh one": {func(name string) bool { return keptOnFreshCopy(new(broker.Message), name) }, append(plain, broker.HeaderExpiration, headerUserID, headerCut)},
 	} {
 		got := slices.Sorted(maps.Keys(filterHeaders(headers, c.want)))
 		slices.Sort(c.result)

@@ -143,7 +143,7 @@ func (b messageRepairer) repairQueue(ctx context.Context, queue string, limit in
 func moveToTailAction(queue string, m *broker.Stored) broker.Action {
 	kept := maps.Clone(m.Message.Headers)
 	maps.DeleteFunc(kept, func(name string, _ any) bool {
-		needsRestoring := broker.FailureField(name) && keptOnCopy(name) // only a fresh copy would drop it
+		needsRestoring := broker.FailureFieldOf(m.Message, name) && keptOnCopy(name) // only a fresh copy would drop it
 		return !needsRestoring
 	})
 	fresh := m.Capture == nil && !freshCopyRewrites(m)

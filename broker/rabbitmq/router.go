@@ -148,7 +148,8 @@ func (r *copyRouter) buildCopy(raw *rawMessage, a broker.Action) (amqp.Publishin
 		msg.Origin = cmp.Or(a.Claimed, msg.Origin)
 		s := broker.Stored{Message: &msg, Capture: raw.capture}
 		// History resets the attempts but keeps the errors. FreshBody drops a failure that is recorded in the body.
-		keepHeader, capture, body = keptOnFreshCopy, s.History(a.Target), s.FreshBody()
+		capture, body = s.History(a.Target), s.FreshBody()
+		keepHeader = func(name string) bool { return keptOnFreshCopy(&msg, name) }
 	}
 	stamp, err := wire.ToTable(a.Stamp)
 	if err != nil {
@@ -156,7 +157,7 @@ func (r *copyRouter) buildCopy(raw *rawMessage, a broker.Action) (amqp.Publishin
 	}
 	table := filterHeaders(raw.msg.Headers, keepHeader)
 	if a.Fresh {
-		broker.Renew(table) // resets what other libraries have recorded inside a header
+		broker.Renew(&raw.msg, table) // resets what other libraries have recorded inside a header
 	}
 	// Holdfast's copies carry the broker's x-death headers packed into headerDeadLetter, which keepHeader may have
 	// dropped. A handler that consumes a dead-letter queue needs them again.

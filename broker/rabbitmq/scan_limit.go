@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/spool"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -156,6 +157,7 @@ type takenMessages struct {
 	counts     map[uint64]int           // by tag: the delivery count that each will have once it is given back
 	spooled    map[uint64]spool.Entry   // by tag: those that keep has moved from messages to spool
 	spool      spool.File               // a temporary file
+	formats    *formats.Formats         // of the messages in spool, which does not store them
 }
 
 // guardsLimit reports whether giving a message back brings it closer to a known limit.
@@ -225,7 +227,9 @@ func (t *takenMessages) keep(tag uint64) {
 	t.bytes -= memoryOf(&m)
 	delete(t.messages, tag)
 	// After an error, the content is forgotten. If the limit then drops the message, the scan reports it as missing.
-	if entry, err := t.spool.Add(t.toStored(&m)); err == nil {
+	stored := t.toStored(&m)
+	t.formats = stored.Message.Formats
+	if entry, err := t.spool.Add(stored); err == nil {
 		t.spooled[tag] = entry
 	}
 }
@@ -278,7 +282,11 @@ func (t *takenMessages) stored(tag uint64) (*broker.Stored, error) {
 	if m, found := t.messages[tag]; found {
 		return t.toStored(new(withClonedHeaders(m))), nil
 	}
-	return t.spool.Read(t.spooled[tag])
+	m, err := t.spool.Read(t.spooled[tag])
+	if err == nil {
+		m.Message.Formats = t.formats
+	}
+	return m, err
 }
 
 func (t *takenMessages) close() {

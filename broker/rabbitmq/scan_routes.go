@@ -62,7 +62,10 @@ func (l *Lookups) queuesOf(ctx context.Context, claim dlqformat.Claim) []string 
 }
 
 func deadLetterOf(m *broker.Stored) dlqformat.DeadLetter {
-	return dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body, DeadLettered: m.DeadLettered != ""}
+	return dlqformat.DeadLetter{
+		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
+		DeadLettered: m.DeadLettered != "", Custom: m.Message.Formats.Custom(),
+	}
 }
 
 // withExpiryRoute records where the queue in which m has expired sends its dead letters. It skips that if m lies in a

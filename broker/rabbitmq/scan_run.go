@@ -159,7 +159,14 @@ func (s *scanRun) openReader(ctx context.Context) (err error) {
 }
 
 func (s *scanRun) toStored(m *amqp.Delivery) *broker.Stored {
-	return storedFromDelivery(m, s.names, s.conn.server, s.queue)
+	return s.withFormats(storedFromDelivery(m, s.names, s.conn.server, s.queue))
+}
+
+func (s *scanRun) withFormats(m *broker.Stored) *broker.Stored {
+	if s.broker == nil { // a consumer's scan or a repair, which moves messages as they are
+		return m
+	}
+	return s.broker.formats.Attach(m)
 }
 
 // startAcks starts the writer of acknowledgements, and returns a context that ends when one fails.
@@ -408,7 +415,7 @@ func (s *scanRun) handleMessage(ctx context.Context, m messageParts) error {
 	raw := &rawMessage{}
 	raw.read(m.message(), s.queue)
 	raw.readCapture("") // accepts Holdfast's failure headers, whichever queue they name
-	stored := raw.toStored(s.names, s.conn.server, s.queue, m.position())
+	stored := s.withFormats(raw.toStored(s.names, s.conn.server, s.queue, m.position()))
 	stored.MoreParts = len(m) - 1
 	if s.native {
 		raw.addNative(stored, s.names, s.queue)

@@ -15,6 +15,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Broker is the client of one RocketMQ cluster. It connects when it needs to, and all sessions share its connections.
@@ -30,7 +32,12 @@ type Broker struct {
 	mu      sync.Mutex
 	lost    map[source][]lostDelivery // for the source's next session to release
 	filters map[source]tagFilter      // the tags of the messages that each source's consumer wants: see SetFilter
+
+	formats sift.Formats
 }
+
+// UseFormats is for the holdfast command. It sets [broker.Message].Formats of the stored messages that b reads.
+func (b *Broker) UseFormats(f *formats.Formats) { b.formats.Store(f) }
 
 // lostDelivery is an unsettled delivery that could not be given back, because its connection had ended. The broker
 // keeps hiding the message until its lease ends, or until the next session releases it.

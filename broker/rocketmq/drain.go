@@ -203,7 +203,7 @@ func (r *queueCursor) resume(ctx context.Context) (err error) {
 
 // Read decodes a message for the store.
 func (t *drainReader) Read(_ context.Context, m drainedMessage) (*broker.Stored, error) {
-	s := t.broker.names.toStored(t.topic, queueRef{topic: t.topic}, m.record)
+	s := t.broker.formats.Attach(t.broker.names.toStored(t.topic, queueRef{topic: t.topic}, m.record))
 	// The Ref is the same each time that the message is read. physical is its position in the broker's log.
 	s.Ref = fmt.Sprint(m.cursor.node.name, "-", m.physical, "-", m.storedAt)
 	// The broker does not count reads by offset, so any message may have been read before.

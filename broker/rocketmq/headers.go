@@ -155,9 +155,11 @@ func (p properties) copyHeaders(want func(name string) bool) properties {
 
 // These are the values of copyHeaders' want. exceptCapture drops Holdfast's failure headers, for a copy that gets new
 // ones. allHeaders keeps them. exceptFailureHeaders drops both Holdfast's and those of other libraries.
-func exceptCapture(name string) bool        { return !broker.CaptureField(name) }
-func allHeaders(string) bool                { return true }
-func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
+func exceptCapture(name string) bool { return !broker.CaptureField(name) }
+func allHeaders(string) bool         { return true }
+func exceptFailureHeaders(m *broker.Message) func(name string) bool {
+	return func(name string) bool { return !broker.FailureFieldOf(m, name) }
+}
 
 // readCapture reads a message's failure headers, if they were written for queue, and not for another one through which
 // the message has passed. An empty queue accepts any.

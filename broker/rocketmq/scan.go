@@ -157,7 +157,7 @@ func (s *scanRun) scan(ctx context.Context, span *offsetRange) (over bool, err e
 		if removed {
 			return false, nil
 		}
-		stored := s.broker.names.toStored(s.queue, s.ref, m)
+		stored := s.broker.formats.Attach(s.broker.names.toStored(s.queue, s.ref, m))
 		if s.Options.Native { // the caller will store the message elsewhere, and needs RocketMQ's fields to restore it
 			stored.Native = nativeFields(m, stored.Message, log.node)
 		}
@@ -248,11 +248,11 @@ func (n names) copyForAction(m *record, stored *broker.Stored, a broker.Action) 
 	var out outgoing
 	switch {
 	case a.Fresh:
-		out = copyRecord(m, exceptFailureHeaders) // neither Holdfast's nor other libraries'
+		out = copyRecord(m, exceptFailureHeaders(stored.Message)) // neither Holdfast's nor other libraries'
 		stored.History(a.Target).Each(out.properties.set)
 		if out.properties.size() > maxProperties-sizeMargin {
 			// There is no room, so drop the history rather than the message's own properties.
-			out = copyRecord(m, exceptFailureHeaders)
+			out = copyRecord(m, exceptFailureHeaders(stored.Message))
 		}
 		// Some libraries record the failure in the body. FreshBody takes that out, and its result is not compressed.
 		if body := stored.FreshBody(); !bytes.Equal(body, stored.Message.Body) {

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
 	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // DefaultNamespace is the prefix of the queues and exchanges that the consumers of a broker share.
@@ -53,6 +54,18 @@ type Broker interface {
 	broker.Broker
 	broker.Publisher
 	broker.Drainer
+
+	// UseFormats sets [broker.Message].Formats of the stored messages that the driver reads.
+	UseFormats(*formats.Formats)
+}
+
+// OpenWithFormats calls open, and gives the driver the settings by which it reads stored messages.
+func OpenWithFormats(ctx context.Context, open func(context.Context, Config) (Broker, error), cfg Config, f *formats.Formats) (Broker, error) {
+	b, err := open(ctx, cfg)
+	if err == nil {
+		b.UseFormats(f)
+	}
+	return b, err
 }
 
 // brokerOpener opens the broker of a URL.

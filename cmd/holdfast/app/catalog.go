@@ -46,7 +46,7 @@ func HasFailureRecord(m *broker.Stored) bool {
 	if source := triage.Source(m); source != "" {
 		return source != m.Queue
 	}
-	letter := dlqformat.DeadLetter{Queue: m.Queue, Headers: m.Message.Headers, Body: m.Message.Body}
+	letter := dlqformat.DeadLetter{Queue: m.Queue, Headers: m.Message.Headers, Body: m.Message.Body, Custom: m.Message.Formats.Custom()}
 	claim := dlqformat.Origin(letter) // where another library says that m has failed
 	if claim.Queue == m.Queue {
 		return false

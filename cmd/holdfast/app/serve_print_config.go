@@ -10,7 +10,7 @@ import (
 // serveConfig returns the output of `holdfast console --print-config`: a configuration file with which serve would move
 // the messages of the found queues into a store. allQueues says that the command named no queue. The file has no URL,
 // because that may have a password.
-func (b *ServedBroker) serveConfig(found *lookupResult, allQueues bool) string {
+func (b *ServedBroker) serveConfig(found *lookupResult, allQueues bool, headers dlqformat.Custom) string {
 	text := "# holdfast serve --config serve.yaml\n# It moves the messages of these queues into the store.\n" +
 		"# It takes the broker's URL from HOLDFAST_BROKER.\nstore:\n  url: sqlite:failures.db\nbrokers:\n  " + DefaultBroker + ":\n" +
 		fmt.Sprintf("    namespace: %q\n", b.Config.Namespace)
@@ -37,7 +37,7 @@ func (b *ServedBroker) serveConfig(found *lookupResult, allQueues bool) string {
 	for _, gap := range found.gaps {
 		text += fmt.Sprintf("    # not read: %q\n", gap)
 	}
-	return text + formatHeaders(dlqformat.InUse())
+	return text + formatHeaders(headers)
 }
 
 // formatHeaders returns the section "headers" of serve's file, or "" if h is empty. That section names the headers in

@@ -77,7 +77,9 @@ func (svc *StoreService) TemporarySite(ctx context.Context, newMonitor func(*Ser
 	b.monitor.oldestAges.sifter = nil // only metrics need that read, and it would hide a message from the copy
 	b.finder.lookup = &queueLookup{served: b.ServedBroker, broker: b.guard.broker, names: t.Names}
 	b.watch.followLookup(b)
-	svc.Config.Console.ServeConfig = func() string { return b.serveConfig(&b.finder.current().lookupResult, len(t.Names) == 0) }
+	svc.Config.Console.ServeConfig = func() string {
+		return b.serveConfig(&b.finder.current().lookupResult, len(t.Names) == 0, svc.Formats.Custom())
+	}
 	copyConfig := s.mirrorConfigs(svc.Config.Policy)[0]
 	copyConfig.Find = b.lookUpForMirror
 	copyConfig.Temporary = true

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes, and owns their
@@ -36,9 +36,8 @@ type StoreService struct {
 	// Files are those from which Config was read.
 	Files settings.Versions
 
-	// Config.Headers names the headers in which the user's own code records failures. They are registered for the whole
-	// process, and ForgetHeaders undoes that.
-	ForgetHeaders func()
+	// Formats says how to read messages: the command's settings, and the headers and schema registries of Config.
+	Formats *formats.Formats
 
 	store          *failures.Store // set by Server
 	mirror         *siteMirror     // set by Site if serve only watches; may be nil
@@ -79,7 +78,13 @@ func (svc *StoreService) openDriver(ctx context.Context, b *ServedBroker) (Broke
 		}
 		svc.brokers[c] = opened
 	}
+	svc.brokers[c].UseFormats(svc.Formats)
 	return svc.brokers[c], nil
+}
+
+// OpenBroker opens a further driver, which reads messages as the service's own do. The caller closes it.
+func (svc *StoreService) OpenBroker(ctx context.Context, c Config) (Broker, error) {
+	return OpenWithFormats(ctx, svc.Open, c, svc.Formats)
 }
 
 // openStoreDatabase opens the database of the failure store.
@@ -123,7 +128,7 @@ func (svc *StoreService) Store(ctx context.Context) (*failures.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := failures.New(db)
+	s := failures.New(db).WithFormats(svc.Formats)
 	return s, s.Check(ctx)
 }
 
@@ -164,7 +169,7 @@ func (svc *StoreService) Server(ctx context.Context, logger *slog.Logger) (*fail
 		b.guard.logger = logger
 	}
 	svc.Config.linkFinders() // so that only one broker takes a queue that several of them see
-	svc.store = failures.New(db)
+	svc.store = failures.New(db).WithFormats(svc.Formats)
 	server, err := failures.NewServer(svc.store, serverConfig)
 	if err != nil {
 		return nil, err
@@ -397,8 +402,7 @@ func (svc *StoreService) Unopened() *StoreService {
 	for _, b := range svc.Config.entries() {
 		c.Brokers = append(c.Brokers, b.unopened())
 	}
-	// dlqformat.Use registers the custom failure headers, and returns the function that undoes that.
-	return &StoreService{Config: &c, Open: svc.Open, OpenStore: svc.OpenStore, Files: svc.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
+	return &StoreService{Config: &c, Open: svc.Open, OpenStore: svc.OpenStore, Files: svc.Files, Formats: svc.Formats}
 }
 
 // keepRotated sets *url back to was if only the login has rotated, and the open client already follows that rotation.
@@ -413,11 +417,13 @@ var loginPattern = regexp.MustCompile(`//[^/]*@|\b(user|password)=[^&]*`)
 
 func withoutLogin(url string) string { return loginPattern.ReplaceAllString(url, "") }
 
-// CloseExcept closes the brokers and the databases that other does not use. It also unregisters the custom failure
-// headers of svc's configuration.
+// CloseExcept closes the brokers and the databases that other does not use. The drivers that they have shared
+// go on with the formats of other, which matters after a reload that has failed.
 func (svc *StoreService) CloseExcept(other *StoreService) {
 	maps.DeleteFunc(svc.brokers, func(c Config, _ Broker) bool { return other.brokers[c] != nil })
 	maps.DeleteFunc(svc.databases, func(c StoreConfig, _ Store) bool { return other.databases[c] != nil })
 	svc.Close()
-	svc.ForgetHeaders()
+	for _, b := range other.brokers {
+		b.UseFormats(other.Formats)
+	}
 }

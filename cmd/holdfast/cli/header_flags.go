@@ -49,10 +49,9 @@ func addHeaderFlags(root *cobra.Command) {
 	}
 }
 
-// wrapRunWithHeaderFlags reads the headerFlags, or else their environment variables, and wraps cmd.RunE. While the
-// command runs, this process then reads dead letters by those headers. It also uses the headers and the schema
-// registries in the file of HOLDFAST_CONFIG.
-func wrapRunWithHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
+// readHeaderFlags reads the headerFlags, or else their environment variables, into r.Formats. It also adds the headers
+// and the schema registries in the file of HOLDFAST_CONFIG.
+func readHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 	var custom dlqformat.Custom
 	for _, f := range headerFlags {
 		given, _ := cmd.Flags().GetStringArray(f.name) // empty if cmd lacks the flag; the variable still applies
@@ -69,17 +68,8 @@ func wrapRunWithHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 			*list = append(*list, name)
 		}
 	}
-	if run := cmd.RunE; run != nil {
-		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			defer dlqformat.Use(custom)() // Use takes effect now, and returns the function that undoes it
-			config := app.ConfigIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
-			defer dlqformat.Use(config.Headers)()
-			if registries := config.Registries(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); registries != nil {
-				content.UseBrokerRegistries(registries)
-				defer content.UseBrokerRegistries(nil)
-			}
-			return run(cmd, args)
-		}
-	}
+	config := app.ConfigIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
+	registries := config.Registries(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables))
+	r.Formats = content.WithBrokerRegistries(r.Formats.WithHeaders(custom).WithHeaders(config.Headers), registries)
 	return nil
 }

@@ -29,6 +29,7 @@ func (refusesSurvey) Survey(context.Context, []string) (broker.Survey, error) {
 }
 
 func TestQueue_says_why_it_does_not_move(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.want(f.run("queue", "orders"), cmdutil.ExitOK, "no consumer\n", "nothing found; checked: consumers", "holdfast parked orders")
@@ -44,6 +45,7 @@ func TestQueue_says_why_it_does_not_move(t *testing.T) {
 }
 
 func TestQueue_names_the_brake_if_many_have_failed_and_nobody_consumes(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(20)
 	f.publishWork("orders")
@@ -63,6 +65,7 @@ func TestQueue_names_a_pause_as_the_cause_with_its_reason(t *testing.T) {
 }
 
 func TestQueue_prints_the_counts_if_the_doctor_is_refused(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.publishWork("orders")
 	open := f.env.Open
@@ -83,7 +86,7 @@ func TestQueue_trusts_stored_findings_only_while_serve_runs(t *testing.T) {
 	seen := incident.Queue{Source: watchedOrders, Consumers: 1, Findings: []incident.ShortFinding{rejected}}
 	o.must(o.store.SourceQueues().Record(t.Context(), incident.Survey{Queues: []incident.Queue{seen}}))
 
-	report, err := storebackend.Local(o.store, nil).Sources.Report(t.Context(), watchedOrders)
+	report, err := storebackend.Local(o.store, nil, nil).Sources.Report(t.Context(), watchedOrders)
 	if err != nil || report.Worst() == nil || report.Worst().Summary != rejected.Summary || len(report.NotChecked) == 0 {
 		t.Errorf("%+v, %v", report, err)
 	}
@@ -113,6 +116,7 @@ func (b withGroups) Tools() broker.Tools {
 }
 
 func TestQueue_shows_the_queues_of_a_group(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	sources := []string{"bills/shop", "users/mail", "users/shop"}
 	for _, queue := range sources {
@@ -129,12 +133,14 @@ func TestQueue_shows_the_queues_of_a_group(t *testing.T) {
 }
 
 func TestQueue_calls_an_unknown_flag_a_flag(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("queue", "orders", "--wrong", "x"), cmdutil.ExitUsage, "unknown flag: --wrong")
 	f.want(f.run("queue", "puase", "orders", "--why", "x"), cmdutil.ExitUsage, "no such command")
 }
 
 func TestQueue_asks_the_management_API_of_its_flag(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	var asked string
 	f.env.ListRabbitMQ = func(_ context.Context, _ app.Broker, management, _, _ string) ([]queues.FailureQueue, error) {

@@ -24,7 +24,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/takeovercmd"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
 // Env is the environment in which [Run] runs a command.
@@ -77,7 +76,7 @@ func prepareRun(r *cmdutil.Runtime, cmd *cobra.Command, operands, commandLine []
 	if flag := cmd.Flag("management"); flag != nil {
 		r.ManagementURL = flag.Value.String()
 	}
-	if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
+	if err := r.LoadSchemas(); err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	// These two find arguments that may contain a password. They return early, because a later error could quote them.
@@ -91,7 +90,7 @@ func prepareRun(r *cmdutil.Runtime, cmd *cobra.Command, operands, commandLine []
 		rejectZeroLimits(cmd),
 		rejectFlagAsValue(cmd, commandLine),
 		r.ReadURLFiles(),
-		wrapRunWithHeaderFlags(cmd, r),
+		readHeaderFlags(cmd, r),
 	)
 }
 

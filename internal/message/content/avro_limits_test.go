@@ -23,7 +23,7 @@ func avroSchema(tb testing.TB, text string) schema {
 func TestAvroDepthIsLimited(t *testing.T) {
 	s := avroSchema(t, `{"type":"record","name":"Node","namespace":"shop","fields":[{"name":"next","type":["null","Node"]}]}`)
 	for depth, want := range map[int]bool{maxDepth: true, maxDepth + 1: false, 2000: false} {
-		if _, err := s.read([]byte(strings.Repeat("\x02", depth-1) + "\x00")); (err == nil) != want {
+		if _, err := s.read([]byte(strings.Repeat("\x02", depth-1)+"\x00"), nil); (err == nil) != want {
 			t.Errorf("%d levels give the error %v", depth, err)
 		}
 	}
@@ -36,9 +36,9 @@ func FuzzAvro(f *testing.F) {
 		{"name":"e","type":{"type":"enum","name":"E","symbols":["X"]}},{"name":"f","type":"double"},
 		{"name":"g","type":{"type":"int","logicalType":"date"}},{"name":"h","type":["bytes","shop.All"]}]}`)
 	body := []byte("\x02\x02k\x01\x00" + "\x01\x081234\x00" + "abcd\x0012345678\x02" + "\x00\x02z")
-	if _, err := s.read(body); err != nil {
+	if _, err := s.read(body, nil); err != nil {
 		f.Error("a body with every type is not read")
 	}
 	f.Add(body)
-	f.Fuzz(func(_ *testing.T, body []byte) { _, _ = s.read(body) })
+	f.Fuzz(func(_ *testing.T, body []byte) { _, _ = s.read(body, nil) })
 }

@@ -34,7 +34,8 @@ func parseAvro(text []byte) (schema, error) {
 	}
 	name, _, _ := dlqformat.JSONMember([]byte(codec.CanonicalSchema()), "name") // "" for a type without a name
 	root := avroNames{}.parse(tree, "")
-	return schema{format: "Avro", name: name, read: root.readWithOptionalPrefix}, nil
+	read := func(body []byte, _ []schema) (document, error) { return root.readWithOptionalPrefix(body) }
+	return schema{format: "Avro", name: name, read: read}, nil
 }
 
 // avroType is one type of a compiled Avro schema.

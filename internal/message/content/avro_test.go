@@ -13,7 +13,7 @@ func avroRecord(fieldType string) string {
 
 func mustRead(t *testing.T, s schema, body string) document {
 	t.Helper()
-	d, err := s.read([]byte(body))
+	d, err := s.read([]byte(body), nil)
 	if err != nil {
 		t.Fatalf("%q: %v", body, err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 const (
@@ -42,10 +43,10 @@ type Body struct {
 	// the user has named. The names may then be wrong.
 	Guessed bool
 
-	layers       []layer // from the outside in
-	labelledJSON bool    // the content type says JSON; it is not consulted for a body that begins with {"
-	brokerName   string  // selects the schema registry
-	guessedEntry string  // the FILE#NAME that would confirm a guessed schema
+	layers       []layer          // from the outside in
+	labelledJSON bool             // the content type says JSON; it is not consulted for a body that begins with {"
+	formats      *formats.Formats // the message's, with its schemas
+	guessedEntry string           // the FILE#NAME that would confirm a guessed schema
 
 	tree     *Value // the values of a binary format, with the types that Text lacks; nil for a text format
 	treeText []byte // the Text that was written from tree, to notice when a caller changes Text
@@ -65,9 +66,9 @@ type layer struct {
 func Decode(m *broker.Message) Body { return decode(m, maxEnvelopes) }
 
 func decode(m *broker.Message, envelopesLeft int) Body {
-	b := Body{Text: m.Body, brokerName: m.Broker}
+	b := Body{Text: m.Body, formats: m.Formats}
 	// Some libraries store a failed message as a JSON string in Base64. json.Marshal of a []byte restores that form.
-	if payload, encoded := dlqformat.Base64Payload(dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}); encoded {
+	if payload, encoded := dlqformat.Base64Payload(dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body, Custom: m.Formats.Custom()}); encoded {
 		b.addLayer("Base64", payload, func(text []byte) ([]byte, error) { return json.Marshal(text) })
 	}
 	isPlainJSON := startsAsJSON(b.Text) && utf8.Valid(b.Text)

@@ -26,5 +26,8 @@ func HasEncodedPayload(m *broker.Stored) bool {
 }
 
 func deadLetterWithBody(m *broker.Stored, body []byte) dlqformat.DeadLetter {
-	return dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: body, DeadLettered: m.DeadLettered != ""}
+	return dlqformat.DeadLetter{
+		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: body,
+		DeadLettered: m.DeadLettered != "", Custom: m.Message.Formats.Custom(),
+	}
 }

@@ -56,7 +56,7 @@ func (e envelope) open(b *Body, envelopesLeft int) (opened bool, err error) {
 	if envelopesLeft == 0 {
 		return false, errors.New("it has too many envelopes")
 	}
-	payload := &broker.Message{Body: []byte(payloadText), Broker: b.brokerName}
+	payload := &broker.Message{Body: []byte(payloadText), Formats: b.formats}
 	if e.base64 {
 		payload.ContentType, _, _ = dlqformat.JSONMember(b.Text, e.typeMember)
 		if payload.Body, err = base64.StdEncoding.DecodeString(payloadText); err != nil {

@@ -21,6 +21,7 @@ type protobufReader struct {
 	valueCounter
 	document                  // the result; reading sets its flags, such as hasDamagedField
 	types    *dynamicpb.Types // the schema's types, to look up extensions and the content of an Any
+	files    []schema         // the user's other schemas, also for an Any
 	err      error            // set once the tree is beyond a limit
 }
 

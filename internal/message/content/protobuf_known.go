@@ -118,7 +118,7 @@ func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data strin
 		return r.damagedValue(data)
 	}
 	v.addMember(anyTypeMember, url)
-	inner := findMessage(r.types, url.Text)
+	inner := findMessage(r.types, r.files, url.Text)
 	if inner == nil {
 		r.hasUnreadable = true
 		return v.addUnreadableContent(contentBytes.raw)
@@ -154,7 +154,7 @@ func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
 	}
 	var contentBytes []byte
 	var err error
-	switch d := findMessage(w.types, url); {
+	switch d := findMessage(w.types, w.files, url); {
 	case d == nil:
 		return nil, errUnreadableEdit
 	case !hasSpecialJSON(d):

@@ -41,8 +41,8 @@ func loadDescriptors(path string) (all []schema, err error) {
 
 // protobufSchema returns the schema that reads bodies of the message type d. types are those of d's descriptor set.
 func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) schema {
-	read := func(body []byte) (document, error) {
-		r := protobufReader{types: types}
+	read := func(body []byte, files []schema) (document, error) {
+		r := protobufReader{types: types, files: files}
 		r.tree = r.message(d, string(body), 0)
 		if r.err != nil || r.tree.Kind == Unreadable {
 			return document{}, cmp.Or(r.err, errSchemaMismatch)
@@ -51,17 +51,17 @@ func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) sc
 		if !r.hasUnknownField && !r.hasUnreadable {
 			r.tree.Walk(func(v *Value) { v.number = 0 })
 		}
-		r.write = func(edited *Value) ([]byte, error) { return protobufWriter{types}.message(d, r.tree, edited) }
+		r.write = func(edited *Value) ([]byte, error) { return protobufWriter{types, files}.message(d, r.tree, edited) }
 		return r.document, nil
 	}
 	return schema{format: "protobuf", name: string(d.FullName()), read: read, descriptor: d, types: types}
 }
 
 // findMessage returns the type that the URL in an Any names, or nil. It looks in the types of the body's schema,
-// then in HOLDFAST_SCHEMAS, and then among the types that are compiled into this program.
-func findMessage(bodyTypes *dynamicpb.Types, url string) protoreflect.MessageDescriptor {
+// then in the files of HOLDFAST_SCHEMAS, and then among the types that are compiled into this program.
+func findMessage(bodyTypes *dynamicpb.Types, files []schema, url string) protoreflect.MessageDescriptor {
 	resolvers := []protoregistry.MessageTypeResolver{bodyTypes}
-	for _, s := range loadedSchemas() {
+	for _, s := range files {
 		if s.types != nil && s.types != resolvers[len(resolvers)-1] { // neighbours from one file share their types
 			resolvers = append(resolvers, s.types)
 		}

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -95,7 +93,7 @@ func FuzzProtobuf(f *testing.F) {
 		f.Add([]byte(c.body), []byte(`{"parts":[{"qty":1}],"extra":{"@type":"x/Invoice"}}`))
 	}
 	f.Fuzz(func(t *testing.T, body, edit []byte) {
-		d, err := s.read(body)
+		d, err := s.read(body, nil)
 		if err != nil || d.tree.depth() > maxDepth {
 			return
 		}
@@ -114,12 +112,11 @@ func TestProtobuf_from_files_takes_unknown_fields_only_for_a_named_type(t *testi
 		message_type {name: "Paid" field {name: "id" number: 1 type: TYPE_STRING} field {name: "sum" number: 2 type: TYPE_INT32}}
 		message_type {name: "Sent" field {name: "id" number: 1 type: TYPE_STRING} field {name: "by" number: 2 type: TYPE_STRING}}}`), &set)
 	data, _ := proto.Marshal(&set)
-	path := filepath.Join(t.TempDir(), "f.pb")
-	defer fileSchemas.Store(fileSchemas.Load())
-	if err := errors.Join(err, os.WriteFile(path, data, 0o600), LoadSchemas(path)); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = Change{Verb: Set, Value: "2"}.Apply(&broker.Message{Body: []byte("\x10\x01")})
+	f, path := withDescriptors(t, data)
+	_, err = Change{Verb: Set, Value: "2"}.Apply(&broker.Message{Body: []byte("\x10\x01"), Formats: f})
 	if want := "as " + path + "#Paid"; err == nil || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("the refusal does not end with %q: %v", want, err)
 	}
@@ -134,7 +131,7 @@ func TestProtobuf_from_files_takes_unknown_fields_only_for_a_named_type(t *testi
 		{"Paid", "\n\tORD-10023", `{"id":"ORD-10023","sum":0}`},
 		{"Paid", "hi", "hi"},
 	} {
-		if got := Decode(&broker.Message{Type: c.kind, Body: []byte(c.body)}); string(got.Text) != c.want {
+		if got := Decode(&broker.Message{Type: c.kind, Body: []byte(c.body), Formats: f}); string(got.Text) != c.want {
 			t.Errorf("%q of the type %q reads as %q: %v", c.body, c.kind, got.Text, got.Problem)
 		}
 	}

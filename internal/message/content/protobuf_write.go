@@ -17,7 +17,10 @@ import (
 // protobufWriter encodes an edited tree as protobuf. It replaces the records (see [wireRecord]) of the fields that have
 // changed, and copies all others, so unknown fields survive an edit. In its methods, now is the value to write, and was
 // is that value before the edit, or nil.
-type protobufWriter struct{ types *dynamicpb.Types }
+type protobufWriter struct {
+	types *dynamicpb.Types
+	files []schema // as in [protobufReader]
+}
 
 // replacements has the new records of each field that an edit changes. A nil entry removes the field, and a field
 // without an entry keeps its records.

@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // This file asks schema registries for the schemas that messages name by an id, and caches the answers. wire_format.go
@@ -37,49 +38,43 @@ type Registry interface {
 	Schema(ctx context.Context, kind, id string) (format, text string, references map[string]string, err error)
 }
 
-// defaultRegistry serves a message whose broker has no registry of its own.
-var defaultRegistry atomic.Pointer[schemaCache]
+// WithRegistry returns f with a registry for the schemas that messages name. It serves each message whose broker has
+// none of its own.
+func WithRegistry(f *formats.Formats, r Registry) *formats.Formats {
+	all := schemasOf(f)
+	all.registry = newSchemaCache(r)
+	return all.attachTo(f)
+}
 
-// UseRegistry makes this process ask a registry for the schemas that messages name.
-func UseRegistry(r Registry) { defaultRegistry.Store(newSchemaCache(r)) }
-
-// brokerRegistries has a cache for each broker's name, because an id means something only in its own registry.
-var brokerRegistries atomic.Pointer[map[string]*schemaCache]
-
-// UseBrokerRegistries gives brokers their own registries. The keys are values of [broker.Message.Broker], which may be
-// "". A broker that is missing or has nil uses the registry of [UseRegistry].
-func UseBrokerRegistries(byBroker map[string]Registry) {
-	caches := map[string]*schemaCache{}
+// WithBrokerRegistries returns f with the brokers' own registries, in place of those that it has. The keys are values
+// of [formats.Formats].Broker, which may be "". A broker that is missing or has nil uses the one of [WithRegistry].
+func WithBrokerRegistries(f *formats.Formats, byBroker map[string]Registry) *formats.Formats {
+	all := schemasOf(f)
+	all.brokerRegistries = map[string]*schemaCache{}
 	shared := map[Registry]*schemaCache{}
 	for name, r := range byBroker {
 		if shared[r] == nil { // brokers that share a registry share its cache, whose lock allows one call at a time
 			shared[r] = newSchemaCache(r)
 		}
-		caches[name] = shared[r]
+		all.brokerRegistries[name] = shared[r]
 	}
-	brokerRegistries.Store(&caches)
+	return all.attachTo(f)
 }
 
 // HasBrokerRegistries reports whether the broker of a message matters for decoding it.
-func HasBrokerRegistries() bool {
-	caches := brokerRegistries.Load()
-	return caches != nil && len(*caches) > 0
-}
+func HasBrokerRegistries(f *formats.Formats) bool { return len(schemasOf(f).brokerRegistries) > 0 }
 
-// registryOf returns the registry for a broker's messages, or nil if there is none.
-func registryOf(brokerName string) *schemaCache {
-	caches := brokerRegistries.Load()
-	if caches == nil {
-		return defaultRegistry.Load()
-	}
-	cache, listed := (*caches)[brokerName]
+// registryOf returns the registry for a message with these settings, or nil if there is none.
+func registryOf(f *formats.Formats) *schemaCache {
+	all, brokerName := schemasOf(f), f.Get().Broker
+	cache, listed := all.brokerRegistries[brokerName]
 	if !listed {
 		// `holdfast serve` can discover further virtual hosts of a configured broker. It calls each ENTRY.HOST, where
 		// ENTRY is the name of that broker.
 		entry, _, _ := strings.Cut(brokerName, ".")
-		cache = (*caches)[entry]
+		cache = all.brokerRegistries[entry]
 	}
-	return cmp.Or(cache, defaultRegistry.Load())
+	return cmp.Or(cache, all.registry)
 }
 
 func newSchemaCache(r Registry) *schemaCache {

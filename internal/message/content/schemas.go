@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // This file loads the user's schemas from the files in HOLDFAST_SCHEMAS, and chooses one for a body. Avro and protobuf
@@ -22,7 +22,8 @@ import (
 // schema decodes one Avro type or one protobuf message type.
 type schema struct {
 	format, name string // format is "Avro" or "protobuf", and name is the type's full name
-	read         func(body []byte) (document, error)
+	// read decodes a body. files are the user's schemas, in which protobuf looks for the content of an Any.
+	read func(body []byte, files []schema) (document, error)
 	// entry is the FILE#NAME that confirms the schema in HOLDFAST_SCHEMAS.
 	entry string
 	// confirmed is true if somebody has named the schema: the user, as FILE#NAME, or the message.
@@ -38,22 +39,31 @@ type schema struct {
 // ErrGuessed says why fields cannot be hidden by name in a body whose schema was guessed.
 var ErrGuessed = errors.New("its schema is a guess, so hidden fields may have other names: confirm it in HOLDFAST_SCHEMAS, as FILE#NAME")
 
-// fileSchemas holds the result of [LoadSchemas].
-var fileSchemas atomic.Pointer[[]schema]
+// schemaSet is the type of [formats.Formats].Schemas.
+type schemaSet struct {
+	files            []schema                // see [WithSchemaFiles]
+	registry         *schemaCache            // see [WithRegistry]; may be nil
+	brokerRegistries map[string]*schemaCache // by the broker's name, because an id means something only in its own registry
+}
+
+func schemasOf(f *formats.Formats) schemaSet {
+	all, _ := f.Get().Schemas.(schemaSet)
+	return all
+}
+
+// attachTo returns a copy of f with these schemas.
+func (all schemaSet) attachTo(f *formats.Formats) *formats.Formats {
+	with := f.Get()
+	with.Schemas = all
+	return &with
+}
 
 // anyFormat selects the schemas of both Avro and protobuf.
 const anyFormat = ""
 
-func loadedSchemas() []schema {
-	if all := fileSchemas.Load(); all != nil {
-		return *all
-	}
-	return nil
-}
-
-// LoadSchemas sets the schemas of this process. list names Avro schemas and protobuf descriptor sets, separated as in
-// $PATH. An entry FILE#NAME takes one type from a file, and confirms it. An empty list changes nothing.
-func LoadSchemas(list string) error {
+// WithSchemaFiles returns f with the schemas of some files. list names Avro schemas and protobuf descriptor sets,
+// separated as in $PATH. An entry FILE#NAME takes one type from a file, and confirms it.
+func WithSchemaFiles(f *formats.Formats, list string) (*formats.Formats, error) {
 	var all []schema
 	for _, entry := range filepath.SplitList(list) {
 		path, name, _ := strings.Cut(entry, "#")
@@ -63,11 +73,11 @@ func LoadSchemas(list string) error {
 		}
 		found, err := load(path)
 		if err != nil {
-			return fmt.Errorf("HOLDFAST_SCHEMAS: %q: %w", path, err)
+			return f, fmt.Errorf("HOLDFAST_SCHEMAS: %q: %w", path, err)
 		}
 		found = slices.DeleteFunc(found, func(s schema) bool { return name != "" && s.name != name })
 		if len(found) == 0 {
-			return fmt.Errorf("HOLDFAST_SCHEMAS: %q names no message type", entry)
+			return f, fmt.Errorf("HOLDFAST_SCHEMAS: %q names no message type", entry)
 		}
 		for _, s := range found {
 			s.confirmed = name != ""
@@ -75,10 +85,9 @@ func LoadSchemas(list string) error {
 			all = append(all, s)
 		}
 	}
-	if len(all) > 0 {
-		fileSchemas.Store(&all)
-	}
-	return nil
+	set := schemasOf(f)
+	set.files = all
+	return set.attachTo(f), nil
 }
 
 // schemasFor returns the schemas, of any format, whose names are in the message's type or content type. If there are
@@ -88,7 +97,7 @@ func schemasFor(m *broker.Message, format string) []schema {
 	labels := m.Type + " " + propertyOrHeader(m, m.ContentType, "content-type")
 	// Split into words, to find the name in a content type such as application/protobuf; proto="shop.Order".
 	names := strings.FieldsFunc(labels, func(r rune) bool { return strings.ContainsRune(` ;="/`, r) })
-	for _, s := range loadedSchemas() {
+	for _, s := range schemasOf(m.Formats).files {
 		if slices.Contains(names, s.name) {
 			s.confirmed = true
 			s.namedByMessage = true
@@ -116,7 +125,7 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 	var limitErr error // the body is too large or too deep, which is a better reason than "no schema fits"
 	onlyOfDeclaredFormat := len(candidates) == 1 && format != anyFormat
 	for _, s := range candidates {
-		d, err := s.read(b.Text)
+		d, err := s.read(b.Text, schemasOf(b.formats).files)
 		if overLimit(err) {
 			limitErr = err
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // minBase64Length keeps a short word or id from being taken for Base64.
@@ -21,13 +22,14 @@ var ErrNotOpened = errors.New("a part of it in Base64 is damaged, too large, or 
 // It changes the tree of a binary format, so b must not be edited afterwards.
 func (b Body) OpenedTree() (*Value, error) {
 	tree, err := b.Tree()
-	opener := base64Opener{bytesLeft: maxDecodedBytes}
+	opener := base64Opener{formats: b.formats, bytesLeft: maxDecodedBytes}
 	opener.open(tree, maxEnvelopes)
 	return tree, cmp.Or(err, opener.err)
 }
 
 // base64Opener decodes the strings of one tree, within the limits of one body.
 type base64Opener struct {
+	formats   *formats.Formats // those of the body
 	bytesLeft int
 	err       error // why a body in Base64 was not read
 }
@@ -47,7 +49,7 @@ func (o *base64Opener) open(v *Value, layersLeft int) {
 		o.err = ErrNotOpened
 		return
 	}
-	inner := Decode(&broker.Message{Body: data})
+	inner := Decode(&broker.Message{Body: data, Formats: o.formats})
 	o.bytesLeft -= len(inner.Text)
 	if inner.Problem != nil && inner.Form() == "" {
 		// An id or a key may begin like zlib or MessagePack by chance. The marks of gzip and zstd are too long for that.

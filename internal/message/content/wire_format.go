@@ -173,7 +173,7 @@ func (b *Body) readRegistered(f frame) (read bool, err error) {
 	if f.id.kind == glueIDKind {
 		return false, fmt.Errorf("it needs the %s %s: add that schema's file to HOLDFAST_SCHEMAS", f.id.kind, f.id.value)
 	}
-	cache := registryOf(b.brokerName)
+	cache := registryOf(b.formats)
 	if cache == nil {
 		return false, nil
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/message/schemaregistry"
 )
 
@@ -31,7 +32,7 @@ func shopProto(t testing.TB) *descriptorpb.FileDescriptorProto {
 	return &file
 }
 
-func serveRegistry(t testing.TB) (*httptest.Server, *atomic.Int32) {
+func serveRegistry(t testing.TB) (*formats.Formats, *httptest.Server, *atomic.Int32) {
 	file, _ := proto.Marshal(shopProto(t))
 	order := map[string]any{
 		"schema":     `{"type":"record","name":"Order","namespace":"shop","fields":[{"name":"to","type":"Place"},{"name":"via","type":["null","shop.Place"]}]}`,
@@ -54,13 +55,23 @@ func serveRegistry(t testing.TB) (*httptest.Server, *atomic.Int32) {
 		_ = json.NewEncoder(w).Encode(answers[r.RequestURI])
 	}))
 	t.Cleanup(server.Close)
-	t.Cleanup(func() { defaultRegistry.Store(nil) })
 	client, err := schemaregistry.New(strings.Replace(server.URL, "//", "//s3cret:s3cret@", 1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	UseRegistry(client)
-	return server, &requests
+	return WithRegistry(nil, client), server, &requests
+}
+
+// withDescriptors returns settings with a file that has this descriptor set.
+func withDescriptors(t *testing.T, set []byte) (_ *formats.Formats, path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "shop.pb")
+	writeErr := os.WriteFile(path, set, 0o600)
+	f, err := WithSchemaFiles(nil, path)
+	if err := errors.Join(writeErr, err); err != nil {
+		t.Fatal(err)
+	}
+	return f, path
 }
 
 // wantEditable decodes m, and changes Oslo to Rome in it.
@@ -83,18 +94,11 @@ func TestWireFormat_without_a_registry(t *testing.T) {
 	wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x07" + `{"city":"Oslo"}`), ContentType: "application/json"}, `{"city":"Oslo"}`)
 
 	set, _ := proto.Marshal(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{shopProto(t)}})
-	path := filepath.Join(t.TempDir(), "shop.pb")
-	if err := os.WriteFile(path, set, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	defer fileSchemas.Store(fileSchemas.Load())
-	if err := LoadSchemas(path); err != nil {
-		t.Fatal(err)
-	}
-	wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x02\x00\n\x04Oslo")}, `{"order":"Oslo"}`)
-	wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x02\x02\x02\n\x04Oslo")}, `{"refund":"Oslo"}`)
-	wantEditable(t, &broker.Message{Body: []byte(gluePrefix + "\x01\n\x04Oslo")}, `{"refund":"Oslo"}`)
-	wantEditable(t, &broker.Message{Body: []byte(apicurioPrefix + "\x08\n\x06Refund\n\x04Oslo")}, `{"refund":"Oslo"}`)
+	f, _ := withDescriptors(t, set)
+	wantEditable(t, &broker.Message{Formats: f, Body: []byte("\x00\x00\x00\x00\x02\x00\n\x04Oslo")}, `{"order":"Oslo"}`)
+	wantEditable(t, &broker.Message{Formats: f, Body: []byte("\x00\x00\x00\x00\x02\x02\x02\n\x04Oslo")}, `{"refund":"Oslo"}`)
+	wantEditable(t, &broker.Message{Formats: f, Body: []byte(gluePrefix + "\x01\n\x04Oslo")}, `{"refund":"Oslo"}`)
+	wantEditable(t, &broker.Message{Formats: f, Body: []byte(apicurioPrefix + "\x08\n\x06Refund\n\x04Oslo")}, `{"refund":"Oslo"}`)
 }
 
 const (
@@ -107,15 +111,15 @@ func TestWireFormat_of_Glue_and_Apicurio(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer fileSchemas.Store(fileSchemas.Swap(&place))
+	f := schemaSet{files: place}.attachTo(nil)
 	compressed := func(payload string) string {
 		packed, _ := pack("zlib", []byte(payload))
 		return "\x03\x05" + gluePrefix[2:] + string(packed)
 	}
 	for _, payload := range []string{`{"city":"Oslo"}`, "\x08Oslo"} {
-		wantEditable(t, &broker.Message{Body: []byte(gluePrefix + payload)}, `{"city":"Oslo"}`)
-		wantEditable(t, &broker.Message{Body: []byte(apicurioPrefix + payload)}, `{"city":"Oslo"}`)
-		edited, err := Encode(&broker.Message{Body: []byte(compressed(payload))}, []byte(`{"city":"Rome"}`), nil)
+		wantEditable(t, &broker.Message{Formats: f, Body: []byte(gluePrefix + payload)}, `{"city":"Oslo"}`)
+		wantEditable(t, &broker.Message{Formats: f, Body: []byte(apicurioPrefix + payload)}, `{"city":"Oslo"}`)
+		edited, err := Encode(&broker.Message{Formats: f, Body: []byte(compressed(payload))}, []byte(`{"city":"Rome"}`), nil)
 		if string(edited) != compressed(strings.Replace(payload, "Oslo", "Rome", 1)) {
 			t.Errorf("%q, compressed, is edited to %q (%v)", payload, edited, err)
 		}
@@ -123,7 +127,7 @@ func TestWireFormat_of_Glue_and_Apicurio(t *testing.T) {
 }
 
 func TestWireFormat_takes_each_schema_from_the_registry_once(t *testing.T) {
-	_, requests := serveRegistry(t)
+	f, _, requests := serveRegistry(t)
 	const order = `{"to":{"city":"Oslo"},"via":null}`
 	for _, c := range []struct{ header, body, want string }{
 		{"", "\x00\x00\x00\x00\x01\x08Oslo\x00", order},
@@ -132,7 +136,7 @@ func TestWireFormat_takes_each_schema_from_the_registry_once(t *testing.T) {
 		{"", "\x00\x00\x00\x00\x02\x04\x02\x00\n\x04Oslo", `{"line":"Oslo"}`},
 		{"\x00\x00\x00\x00\x02\x02\x02", "\n\x04Oslo", `{"refund":"Oslo"}`},
 	} {
-		wantEditable(t, &broker.Message{Body: []byte(c.body), Headers: map[string]any{schemaIDHeader: c.header}}, c.want)
+		wantEditable(t, &broker.Message{Formats: f, Body: []byte(c.body), Headers: map[string]any{schemaIDHeader: c.header}}, c.want)
 	}
 	if n := requests.Load(); n != 6 {
 		t.Errorf("%d requests for three schemas of two requests each", n)
@@ -140,10 +144,10 @@ func TestWireFormat_takes_each_schema_from_the_registry_once(t *testing.T) {
 }
 
 func TestWireFormat_says_why_it_cannot_decode(t *testing.T) {
-	server, _ := serveRegistry(t)
+	f, server, _ := serveRegistry(t)
 	want := func(body, problem string) {
 		t.Helper()
-		got := Decode(&broker.Message{Body: []byte(body)})
+		got := Decode(&broker.Message{Formats: f, Body: []byte(body)})
 		if got.Problem == nil || !strings.Contains(got.Problem.Error(), problem) || strings.Contains(got.Problem.Error(), "s3cret") || string(got.Text) != body {
 			t.Errorf("%q reads as %q: %v", body, got.Text, got.Problem)
 		}
@@ -158,13 +162,13 @@ func TestWireFormat_says_why_it_cannot_decode(t *testing.T) {
 }
 
 func FuzzWireFormat(f *testing.F) {
-	serveRegistry(f)
+	registry, _, _ := serveRegistry(f)
 	f.Add([]byte{}, []byte("\x00\x00\x00\x00\x01\x08Oslo\x00"))
 	f.Add([]byte("\x00\x00\x00\x00\x02\x00\n"), []byte("\x04Oslo"))
 	f.Add([]byte{}, []byte(gluePrefix+"{}"))
 	f.Fuzz(func(t *testing.T, header, body []byte) {
-		b := Body{Text: body}
-		read, _ := b.readBySchemaID(&broker.Message{Headers: map[string]any{schemaIDHeader: header}})
+		b := Body{Text: body, formats: registry}
+		read, _ := b.readBySchemaID(&broker.Message{Formats: registry, Headers: map[string]any{schemaIDHeader: header}})
 		if read && !json.Valid(b.Text) || !read && string(b.Text) != string(body) {
 			t.Errorf("read %v, as %q", read, b.Text)
 		}
@@ -173,15 +177,11 @@ func FuzzWireFormat(f *testing.F) {
 
 func TestWireFormat_of_Apicurio_3_has_the_name_first(t *testing.T) {
 	set, _ := proto.Marshal(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{shopProto(t)}})
-	path := filepath.Join(t.TempDir(), "shop.pb")
-	defer fileSchemas.Store(fileSchemas.Load())
-	if err := errors.Join(os.WriteFile(path, set, 0o600), LoadSchemas(path)); err != nil {
-		t.Fatal(err)
-	}
+	f, _ := withDescriptors(t, set)
 	headers := map[string]any{"apicurio.value.contentId": apicurioPrefix[1:], "apicurio.value.msgType": "shop.Shop$Refund"}
 	for _, indexes := range []string{"", "\x02\x02"} {
 		body := "\x08\n\x06Refund" + indexes + "\n\x04Oslo"
-		wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x02" + body)}, `{"refund":"Oslo"}`)
-		wantEditable(t, &broker.Message{Body: []byte(body), Headers: headers}, `{"refund":"Oslo"}`)
+		wantEditable(t, &broker.Message{Formats: f, Body: []byte("\x00\x00\x00\x00\x02" + body)}, `{"refund":"Oslo"}`)
+		wantEditable(t, &broker.Message{Formats: f, Body: []byte(body), Headers: headers}, `{"refund":"Oslo"}`)
 	}
 }

@@ -109,7 +109,7 @@ var lambda = library{
 		return Claim{Queue: strings.TrimSuffix(v.RequestContext.text("functionArn"), ":$LATEST"), KeyOnly: true, Moved: true}
 	},
 	payload:              lambdaPayload,
-	commonlyNamedHeaders: func(h table) []string { return awsFields(h) }, // also those of EventBridge and Scheduler
+	commonlyNamedHeaders: func(h table, _ Custom) []string { return awsFields(h) }, // also those of EventBridge and Scheduler
 }
 
 // invocation is the record that Lambda sends to a destination:

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 )
 
 // Many teams write their own retry code, which records a failure in headers of their choice. This file reads those
@@ -43,46 +42,6 @@ func CheckName(name string) error {
 	return nil
 }
 
-// inUse holds the settings of [Use]. It is global, because every driver, the store and the console must agree on which
-// headers a failure has added to a message.
-var inUse struct {
-	sync.RWMutex
-	all    []*Custom // one for each call of Use that is not undone
-	merged Custom    // their lists, concatenated
-}
-
-// Use adds c to the formats that this process knows, after those added earlier, until undo is called.
-func Use(c Custom) (undo func()) {
-	changeInUse(func(all []*Custom) []*Custom { return append(all, &c) })
-	return func() {
-		changeInUse(func(all []*Custom) []*Custom {
-			return slices.DeleteFunc(all, func(other *Custom) bool { return other == &c })
-		})
-	}
-}
-
-func changeInUse(change func([]*Custom) []*Custom) {
-	inUse.Lock()
-	defer inUse.Unlock()
-	inUse.all = change(inUse.all)
-	var merged Custom
-	for _, c := range inUse.all {
-		merged.Error = append(merged.Error, c.Error...)
-		merged.Origin = append(merged.Origin, c.Origin...)
-		merged.Counter = append(merged.Counter, c.Counter...)
-		merged.Remove = append(merged.Remove, c.Remove...)
-		merged.Payload = append(merged.Payload, c.Payload...)
-	}
-	inUse.merged = merged
-}
-
-// InUse returns all that [Use] has added. Do not change its lists.
-func InUse() Custom {
-	inUse.RLock()
-	defer inUse.RUnlock()
-	return inUse.merged
-}
-
 // attemptsFromCounters returns the first of these retry counters that t has, plus one for the first attempt. It returns
 // 0 if t has none.
 func (t table) attemptsFromCounters(counters []string) int {
@@ -94,8 +53,8 @@ func (t table) attemptsFromCounters(counters []string) int {
 
 // withCustom adds the error and the attempts from the user's own headers to r. Headers that the user has named override
 // the library's record. The usual ones only fill its gaps.
-func withCustom(r Record, h table) Record {
-	c := InUse()
+func withCustom(r Record, l DeadLetter) Record {
+	c, h := l.Custom, table(l.Headers)
 	r.Error = cmp.Or(h.firstNonEmpty(c.Error), r.Error, h.firstNonEmpty(usualHeaders.Error))
 	r.Attempts = cmp.Or(h.attemptsFromCounters(c.Counter), r.Attempts, h.attemptsFromCounters(usualHeaders.Counter))
 	return r
@@ -104,10 +63,10 @@ func withCustom(r Record, h table) Record {
 // withCustomOrigin fills in the queue from the user's own headers, if c has none.
 func withCustomOrigin(c Claim, l DeadLetter) Claim {
 	h := table(l.Headers)
-	queue := h.firstNonEmpty(InUse().Origin)
+	queue := h.firstNonEmpty(l.Custom.Origin)
 	brokerHasRecord := l.DeadLettered || h.has("x-death")
 	if queue == "" && !brokerHasRecord { // the usual names are a guess, which must not cast doubt on the broker's record
-		queue = cmp.Or(h.firstNonEmpty(usualHeaders.Origin), customSource(h).Topic)
+		queue = cmp.Or(h.firstNonEmpty(usualHeaders.Origin), l.Custom.kafkaSource(h).Topic)
 	}
 	if c.Queue == "" && queue != "" {
 		c.Queue = queue
@@ -116,8 +75,7 @@ func withCustomOrigin(c Claim, l DeadLetter) Claim {
 	return c
 }
 
-func isCustomFailureField(name string) bool {
-	c := InUse()
+func (c Custom) isOwnFailureField(name string) bool {
 	isCounter := slices.Contains(usualHeaders.Counter, name) || slices.Contains(c.Counter, name)
 	return isCounter || slices.Contains(c.Error, name) || slices.Contains(c.Remove, name)
 }
@@ -130,8 +88,8 @@ func isCustomFailureField(name string) bool {
 // exchange that delivered the message, which after a replay is `<namespace>.replay.<queue>`, and would lose it there.
 // Let your service's user write to that exchange before you reset the counter with --counter-header or
 // --retry-permitted.
-func GuessedCounters(headers map[string]any) map[string]any {
-	c, found := InUse(), map[string]any{}
+func GuessedCounters(headers map[string]any, c Custom) map[string]any {
+	found := map[string]any{}
 	for _, name := range usualHeaders.Counter {
 		isNamed := slices.Contains(c.Counter, name) || slices.Contains(c.Remove, name)
 		if v, there := headers[name]; there && !isNamed {

@@ -27,6 +27,8 @@ type DeadLetter struct {
 
 	Key          string // the routing key or Kafka key with which it came to Queue
 	DeadLettered bool   // the broker itself moved it to Queue, as opposed to a library that published it there
+
+	Custom Custom // what the user has said about the dead letters of their own retry code
 }
 
 // Record is a library's record of a failure. A field is zero if the library does not write it.
@@ -78,7 +80,7 @@ type library struct {
 
 	// commonlyNamedHeaders returns further headers that a replay removes. Their names are common, such as RequestID, so
 	// they count as this library's only if they appear together.
-	commonlyNamedHeaders func(table) []string
+	commonlyNamedHeaders func(table, Custom) []string
 
 	// A replay removes the headers in fields, and those that begin with one of prefixes.
 	fields, prefixes []string
@@ -101,7 +103,7 @@ var libraries = []library{
 // own code.
 func Read(l DeadLetter) Record {
 	r := readLibrary(l)
-	r = withCustom(r, l.Headers)
+	r = withCustom(r, l)
 	r = withSQSSentTime(r, l.Headers)
 	r.Error = textfmt.WithoutPasswords(r.Error)
 	r.Cause = textfmt.WithoutPasswords(r.Cause)
@@ -143,17 +145,17 @@ const maxName = 1 << 10
 
 // FailureField reports whether a library, or the user's own retry code, adds this header when a message fails. A replay
 // removes such headers.
-func FailureField(name string) bool {
+func FailureField(name string, c Custom) bool {
 	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-	return isCustomFailureField(name) || slices.ContainsFunc(libraries, func(lib library) bool {
+	return c.isOwnFailureField(name) || slices.ContainsFunc(libraries, func(lib library) bool {
 		return slices.Contains(lib.fields, name) || slices.ContainsFunc(lib.prefixes, begins)
 	})
 }
 
 // Renew removes the traces of failures that [FailureField] cannot recognise by a header's name alone, so that a
 // replayed copy gets all its attempts. It changes headers, but copies a nested table before it changes that.
-func Renew(headers map[string]any) {
-	for _, name := range AddedFields(headers) {
+func Renew(headers map[string]any, c Custom) {
+	for _, name := range AddedFields(headers, c) {
 		delete(headers, name)
 	}
 	for _, lib := range libraries {
@@ -165,10 +167,10 @@ func Renew(headers map[string]any) {
 
 // AddedFields returns the names of failure headers that are too common for [FailureField], such as Lambda's RequestID.
 // They count only if the library's other headers are there too.
-func AddedFields(headers map[string]any) (names []string) {
+func AddedFields(headers map[string]any, c Custom) (names []string) {
 	for _, lib := range libraries {
 		if lib.commonlyNamedHeaders != nil {
-			names = append(names, lib.commonlyNamedHeaders(headers)...)
+			names = append(names, lib.commonlyNamedHeaders(headers, c)...)
 		}
 	}
 	return names

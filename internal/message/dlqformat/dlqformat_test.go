@@ -58,7 +58,7 @@ func FuzzLetter(f *testing.F) {
 		if r, c := Read(l), Origin(l); r.Attempts < 0 || len(r.ID) > maxName || len(c.Queue) > MaxRoute {
 			t.Errorf("%+v, %+v", r, c)
 		}
-		Renew(l.Headers)
+		Renew(l.Headers, Custom{})
 		fresh := RenewBody(l.Body)
 		if string(l.Body) != body {
 			t.Error("the original has changed")

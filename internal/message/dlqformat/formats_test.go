@@ -29,13 +29,13 @@ func TestReplay_starts_afresh(t *testing.T) {
 	t.Parallel()
 	original := table{"attempts": 2}
 	h := table{"laravel": original}
-	if Renew(h); h.table("laravel").count("attempts") != 0 || original.count("attempts") != 2 {
+	if Renew(h, Custom{}); h.table("laravel").count("attempts") != 0 || original.count("attempts") != 2 {
 		t.Errorf("copy %v, original %v", h, original)
 	}
 	if o, err := Unwrap(DeadLetter{Body: []byte(oldSneakers)}); o == nil || string(o.Body) != `{"id":1}` || o.Type != "t" {
 		t.Errorf("%+v, %v", o, err)
 	}
-	if !FailureField("x-retry-count") || FailureField("x-error") {
+	if !FailureField("x-retry-count", Custom{}) || FailureField("x-error", Custom{}) {
 		t.Error("of the usual headers, only counters should go")
 	}
 }

@@ -32,9 +32,9 @@ type KafkaSource struct {
 }
 
 // KafkaSourceOf returns the source that the headers name, in the first format that has one, or the zero KafkaSource.
-func KafkaSourceOf(headers map[string]any) KafkaSource {
+func KafkaSourceOf(headers map[string]any, c Custom) KafkaSource {
 	for _, read := range []func(table) KafkaSource{
-		springKafkaSource, connectSource, streamsSource, cloudStreamSource, quarkusSource, karafkaSource, customSource,
+		springKafkaSource, connectSource, streamsSource, cloudStreamSource, quarkusSource, karafkaSource, c.kafkaSource,
 	} {
 		if s := read(headers); s.Topic != "" {
 			return s
@@ -45,16 +45,16 @@ func KafkaSourceOf(headers map[string]any) KafkaSource {
 
 // KafkaSource is like [KafkaSourceOf], but also finds the source in the body of a user's own JSON wrapper.
 func (l DeadLetter) KafkaSource() KafkaSource {
-	s := KafkaSourceOf(l.Headers)
+	s := KafkaSourceOf(l.Headers, l.Custom)
 	if s.Topic == "" && IsKafkaRecord(l.Headers) && isWrapper(l) {
 		return readWrapper(l).kafkaSource()
 	}
 	return s
 }
 
-// customSource reads the source from the user's own headers: one that is named in the settings, or a usual one.
-func customSource(h table) KafkaSource {
-	names := slices.Concat(InUse().Origin, usualTopics)
+// kafkaSource reads the source from the user's own headers: one that is named in the settings, or a usual one.
+func (c Custom) kafkaSource(h table) KafkaSource {
+	names := slices.Concat(c.Origin, usualTopics)
 	if i := slices.IndexFunc(names, h.has); i >= 0 && IsKafkaRecord(h) {
 		return sourceFromTopicHeader(h, names[i])
 	}
@@ -135,8 +135,8 @@ func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
 // withoutGroupIfTopicIsConfigured drops the group if the topic is in a header that the user has named with
 // --origin-header. Before Holdfast knew Karafka and Spring Cloud Stream, that flag was the way to replay their dead
 // letters. Such scripts name the queue as TOPIC, and must keep working.
-func (s KafkaSource) withoutGroupIfTopicIsConfigured(h table) KafkaSource {
-	if h.firstNonEmpty(InUse().Origin) == s.Topic {
+func (s KafkaSource) withoutGroupIfTopicIsConfigured(l DeadLetter) KafkaSource {
+	if table(l.Headers).firstNonEmpty(l.Custom.Origin) == s.Topic {
 		s.Group = ""
 	}
 	return s

@@ -16,14 +16,14 @@ var karafka = library{
 		return Record{ID: s.id(), Task: s.Topic, Attempts: h.count(karafkaPrefix(h) + "attempts")}, true
 	},
 	claimFromLetter: func(l DeadLetter) Claim {
-		c := karafkaSource(l.Headers).withoutGroupIfTopicIsConfigured(l.Headers).claim(l)
+		c := karafkaSource(l.Headers).withoutGroupIfTopicIsConfigured(l).claim(l)
 		if c.Moved { // false if there is no claim
 			// Before version 2.5, a dead letter had the source partition as its key, and the real key in this header.
 			c.recordKey = table(l.Headers).last("original_key")
 		}
 		return c
 	},
-	commonlyNamedHeaders: func(h table) (names []string) {
+	commonlyNamedHeaders: func(h table, _ Custom) (names []string) {
 		if p := karafkaPrefix(h); p != "" {
 			for _, name := range []string{"topic", "partition", "offset", "consumer_group", "attempts", "key", "trace_id"} {
 				names = append(names, p+name)

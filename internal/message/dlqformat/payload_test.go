@@ -66,14 +66,15 @@ func TestWrapper_gives_its_message_or_is_refused(t *testing.T) {
 func TestWrapper_with_named_fields(t *testing.T) {
 	const body = `{"meta":{"why":"no","from":"t"},"order":"aGk="}`
 	for setting, want := range map[string]string{"body.order:base64": "no|t||hi|", "body.order:text": "|aGk=|", "body": "no|t||" + body, "body.typo": "refused"} {
-		undo := Use(Custom{Error: []string{"body.meta.why"}, Origin: []string{"body.meta.from"}, Payload: []string{setting}})
-		if got := reading(kafkaLetter(body)); !strings.Contains(got, want) || CheckPayload(setting) != nil {
+		wrapped, ordinary := kafkaLetter(body), kafkaLetter(`{"order":"aGk="}`)
+		wrapped.Custom = Custom{Error: []string{"body.meta.why"}, Origin: []string{"body.meta.from"}, Payload: []string{setting}}
+		ordinary.Custom = wrapped.Custom
+		if got := reading(wrapped); !strings.Contains(got, want) || CheckPayload(setting) != nil {
 			t.Errorf("%s: %s", setting, got)
 		}
-		if got := PayloadOf(kafkaLetter(`{"order":"aGk="}`)).Body; string(got) != `{"order":"aGk="}` {
+		if got := PayloadOf(ordinary).Body; string(got) != `{"order":"aGk="}` {
 			t.Errorf("%s has unwrapped an ordinary message: %s", setting, got)
 		}
-		undo()
 	}
 	for _, setting := range []string{"order", "body.", "body.a:hex"} {
 		if CheckPayload(setting) == nil {
@@ -88,11 +89,10 @@ func TestOrigin_stays_the_topic_that_a_setting_names(t *testing.T) {
 		"x-original-topic": {Queue: "error.t.g", Headers: table{"x-original-topic": "t", "x-exception-fqcn": "E"}},
 	} {
 		without := Origin(l).Queue
-		undo := Use(Custom{Origin: []string{header}})
+		l.Custom.Origin = []string{header}
 		if with := Origin(l).Queue; with != "t" || without != "t/g" {
 			t.Errorf("%q with %s, and %q without", with, header, without)
 		}
-		undo()
 	}
 }
 

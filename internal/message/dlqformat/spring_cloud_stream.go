@@ -24,12 +24,12 @@ var springCloudStream = library{
 		if hasDefaultName {
 			s.Group = group
 		}
-		c := s.withoutGroupIfTopicIsConfigured(l.Headers).claim(l)
+		c := s.withoutGroupIfTopicIsConfigured(l).claim(l)
 		c.confirmedByName = c.Moved && hasDefaultName // Moved is false if there is no claim
 		return c
 	},
 	payload: springPayload,
-	commonlyNamedHeaders: func(h table) []string {
+	commonlyNamedHeaders: func(h table, _ Custom) []string {
 		if cloudStreamSource(h).Topic == "" {
 			return nil
 		}

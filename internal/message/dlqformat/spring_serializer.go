@@ -27,10 +27,10 @@ var springKeyFailurePrefixes = []string{"kafka_dlt-key-", "kafka_key-"}
 // springPayload undoes what the serializer has done, or refuses the letter.
 func springPayload(l DeadLetter) Payload {
 	h := table(l.Headers)
-	if sendsWholeBody() {
+	if l.Custom.sendsWholeBody() {
 		return Payload{Body: l.Body}
 	}
-	payload := springValue(h, l.Body)
+	payload := springValue(h, l.Body, l.Custom)
 	keyType := h.last(springKeyTypeHeader)
 	// Without a type, the key may have been treated as the value was.
 	mayBeEncodedLikeValue := keyType == "" && payload.reencoded
@@ -38,7 +38,7 @@ func springPayload(l DeadLetter) Payload {
 	if _, encoded := quotedBase64([]byte(l.Key)); encoded && keyMayHaveBeenBytes {
 		return Payload{reencoded: true, refusal: "Spring seems to have written its key in base64, so a copy would have another key"}
 	}
-	if payload.reencoded && serializerWroteTypeHeader(h) {
+	if payload.reencoded && serializerWroteTypeHeader(h, l.Custom) {
 		payload.Dropped = []string{"any header " + springTypeHeader + " of its producer, which Spring has replaced (an edit can set it)"}
 	}
 	return payload
@@ -46,7 +46,7 @@ func springPayload(l DeadLetter) Payload {
 
 // springValue restores the record's value. Only a body that is a JSON string can have been encoded again. The user's
 // setting decides first, and then the type header.
-func springValue(h table, body []byte) Payload {
+func springValue(h table, body []byte, c Custom) Payload {
 	text, isString := quotedText(body)
 	if !isString {
 		return Payload{Body: body}
@@ -55,9 +55,9 @@ func springValue(h table, body []byte) Payload {
 	valueType := h.last(springTypeHeader)
 	mayBeBytes := valueType == javaBytes || valueType == ""
 	switch {
-	case isBase64 && bodyIsConfiguredAs(asBase64):
+	case isBase64 && c.bodyIsConfiguredAs(asBase64):
 		return Payload{Body: decoded, reencoded: true}
-	case bodyIsConfiguredAs(asText) && valueType != javaBytes:
+	case c.bodyIsConfiguredAs(asText) && valueType != javaBytes:
 		return Payload{Body: text, reencoded: true}
 	case valueType == javaString: // the quotes may be the serializer's or the producer's
 		return unclearEncoding(asText)
@@ -99,8 +99,8 @@ func unclearEncoding(encoding string) Payload {
 
 // bodyIsConfiguredAs reports whether the user has given this encoding for the whole body, as in --payload-field
 // body:base64.
-func bodyIsConfiguredAs(encoding string) bool {
-	return slices.Contains(InUse().Payload, wholeBody+":"+encoding)
+func (c Custom) bodyIsConfiguredAs(encoding string) bool {
+	return slices.Contains(c.Payload, wholeBody+":"+encoding)
 }
 
 func failedToDeserialize(h table, prefixes []string) bool {
@@ -112,11 +112,11 @@ func failedToDeserialize(h table, prefixes []string) bool {
 
 // serializerWroteTypeHeader reports whether the serializer has written the type header for the encoded value. The
 // header is then wrong for the decoded message that a replay sends.
-func serializerWroteTypeHeader(h table) bool {
+func serializerWroteTypeHeader(h table, c Custom) bool {
 	class := h.last(springTypeHeader)
-	isUnquotedText := class == javaString && bodyIsConfiguredAs(asText)
+	isUnquotedText := class == javaString && c.bodyIsConfiguredAs(asText)
 	isTypeOfRawValue := class == javaBytes || isUnquotedText
-	if !isTypeOfRawValue || sendsWholeBody() {
+	if !isTypeOfRawValue || c.sendsWholeBody() {
 		return false
 	}
 	prefixes := slices.Concat(springValueFailurePrefixes, springKeyFailurePrefixes)
@@ -125,8 +125,8 @@ func serializerWroteTypeHeader(h table) bool {
 }
 
 // addedTypeHeader returns the name of the type header if a replay must remove it.
-func addedTypeHeader(h table) []string {
-	if serializerWroteTypeHeader(h) {
+func addedTypeHeader(h table, c Custom) []string {
+	if serializerWroteTypeHeader(h, c) {
 		return []string{springTypeHeader}
 	}
 	return nil

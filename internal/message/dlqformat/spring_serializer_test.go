@@ -31,11 +31,11 @@ func TestSpringSerializer_is_undone_or_its_letter_is_refused(t *testing.T) {
 	} {
 		for _, prefix := range []string{"kafka_dlt-", "kafka_", "x-"} {
 			t.Run(name+"/"+prefix, func(t *testing.T) {
-				defer Use(Custom{Payload: strings.Fields(c.setting)})()
 				if err := CheckPayload(c.setting); c.setting != "" && err != nil {
 					t.Fatal(err)
 				}
 				l := kafkaLetter(c.body)
+				l.Custom.Payload = strings.Fields(c.setting)
 				l.Headers[prefix+"original-topic"] = "t"
 				l.Headers[prefix+"exception-fqcn"] = c.exception
 				l.Headers[springTypeHeader] = c.kind
@@ -45,8 +45,8 @@ func TestSpringSerializer_is_undone_or_its_letter_is_refused(t *testing.T) {
 					}
 					return
 				}
-				if Refusal(l) != "" || string(PayloadOf(l).Body) != c.want || slices.Contains(AddedFields(l.Headers), springTypeHeader) != c.dropsType {
-					t.Errorf("%q, without %v", reading(l), AddedFields(l.Headers))
+				if Refusal(l) != "" || string(PayloadOf(l).Body) != c.want || slices.Contains(AddedFields(l.Headers, l.Custom), springTypeHeader) != c.dropsType {
+					t.Errorf("%q, without %v", reading(l), AddedFields(l.Headers, l.Custom))
 				}
 			})
 		}

@@ -49,7 +49,7 @@ func ReportedThroughSNS(l DeadLetter) bool {
 	if l.DeadLettered {
 		return false
 	}
-	hasFailureHeaders := AddedFields(l.Headers) != nil
+	hasFailureHeaders := AddedFields(l.Headers, l.Custom) != nil
 	return hasFailureHeaders || !bytes.Equal(PayloadOf(l).Body, l.Body)
 }
 

@@ -147,7 +147,7 @@ func symfonyRefusal(l DeadLetter) string {
 	}
 	for name := range h { // the stamp may also be inside a header's value
 		if !stampStays && sentStampQuoted.MatchString(h.text(name)) {
-			stampStays = !FailureField(name) // a replay keeps any other header
+			stampStays = !FailureField(name, l.Custom) // a replay keeps any other header
 		}
 	}
 	if stampStays {

@@ -73,7 +73,7 @@ type wrapper struct {
 // readWrapper parses the body of l, unless [canBeWrapper] rules it out. Fields that the user has named come before the
 // usual ones.
 func readWrapper(l DeadLetter) wrapper {
-	settings := InUse()
+	settings := l.Custom
 	if !canBeWrapper(l, settings) {
 		return wrapper{}
 	}

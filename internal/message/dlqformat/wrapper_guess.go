@@ -58,7 +58,7 @@ func wrapperRefusal(l DeadLetter) string {
 	}
 	h := table(l.Headers)
 	// With Holdfast's failure headers, or an error in the user's own headers, the failure is not in the body.
-	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" {
+	if h.has("x-holdfast-id") || withCustom(Record{}, l).Error != "" {
 		return ""
 	}
 	w := readWrapper(l)
@@ -73,5 +73,5 @@ func wrapperRefusal(l DeadLetter) string {
 // has not dead-lettered it, and the user has not asked for the whole body.
 func mayBeUnknownWrapper(l DeadLetter) bool {
 	lib, _ := libraryOf(l)
-	return lib.name == "" && !l.DeadLettered && !sendsWholeBody()
+	return lib.name == "" && !l.DeadLettered && !l.Custom.sendsWholeBody()
 }

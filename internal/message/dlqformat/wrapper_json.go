@@ -18,7 +18,7 @@ const (
 func isBodyField(name string) bool { return strings.HasPrefix(name, bodyPrefix) }
 
 // sendsWholeBody reports whether the user has asked that a replay sends the body as it is (--payload-field body).
-func sendsWholeBody() bool { return slices.Contains(InUse().Payload, wholeBody) }
+func (c Custom) sendsWholeBody() bool { return slices.Contains(c.Payload, wholeBody) }
 
 // object holds the members of a JSON object, with their values byte for byte. Its keys are in lower case and without
 // separators, so that "originalTopic" and "original_topic" are both found as "originaltopic".

@@ -49,7 +49,7 @@ type payloadField struct {
 func (w wrapper) unwrap() (message innerMessage) {
 	candidates := w.payloadCandidates()
 	switch {
-	case sendsWholeBody() && configuredField(w.letter.Body, InUse().Payload) == nil: // a named field would take precedence
+	case w.letter.Custom.sendsWholeBody() && configuredField(w.letter.Body, w.letter.Custom.Payload) == nil: // a named field would take precedence
 		message.Body = w.letter.Body
 		return message
 	case len(candidates) != 1:
@@ -69,7 +69,7 @@ func (w wrapper) unwrap() (message innerMessage) {
 	}
 	message.Body, message.refusal = field.decode()
 	message.Left = propertyFields(parent) // left out of a replay
-	message.restoreHeaders(parent.first("originalheaders", "headers"))
+	message.restoreHeaders(parent.first("originalheaders", "headers"), w.letter.Custom)
 	if parent["properties"] != nil {
 		message.Dropped = append(message.Dropped, "the properties in its wrapper")
 	}
@@ -95,7 +95,7 @@ func (w wrapper) mayBeEventWithError() bool {
 	if !(payloadField{value: unexplained["message"]}).isDocument() { // then it is a sentence about the error
 		delete(unexplained, "message")
 	}
-	for _, setting := range slices.Concat(InUse().Error, InUse().Origin) { // fields that the user has named
+	for _, setting := range slices.Concat(w.letter.Custom.Error, w.letter.Custom.Origin) { // fields that the user has named
 		name, _, _ := strings.Cut(strings.TrimPrefix(setting, bodyPrefix), ".")
 		delete(unexplained, normalName(name))
 	}
@@ -106,7 +106,7 @@ func (w wrapper) mayBeEventWithError() bool {
 // payloadCandidates returns the fields that may hold the message: the one that the user has named, or else those of
 // [distinctivePayloadFields], or else those of [commonPayloadFields].
 func (w wrapper) payloadCandidates() (found []payloadField) {
-	for _, setting := range InUse().Payload {
+	for _, setting := range w.letter.Custom.Payload {
 		if value := configuredField(w.letter.Body, []string{setting}); value != nil {
 			_, encoding, _ := strings.Cut(setting, ":")
 			return []payloadField{{value: value, encoding: encoding, isConfigured: true}}

@@ -25,13 +25,13 @@ func propertyFields(o object) []string {
 var restorableHeaderName = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
 
 // restoreHeaders sets m.Headers from the JSON object in which the wrapper has saved them.
-func (m *innerMessage) restoreHeaders(saved json.RawMessage) {
+func (m *innerMessage) restoreHeaders(saved json.RawMessage, c Custom) {
 	headers := members(saved)
 	someAreLost := headers == nil && saved != nil && string(saved) != "[]" // there are headers, but they are not an object
 	m.Headers = map[string]any{}
 	for name, value := range headers {
 		isReserved := CheckName(name) != nil || strings.HasPrefix(strings.ToLower(name), "nats-")
-		if isReserved || FailureField(name) { // these are not the producer's data, so they do not count as lost
+		if isReserved || FailureField(name, c) { // these are not the producer's data, so they do not count as lost
 			continue
 		}
 		text := cmp.Or(jsonText(value), string(decodeIfBuffer(value)))

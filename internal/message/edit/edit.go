@@ -21,13 +21,13 @@ func Apply(m *broker.Stored, replay *broker.Action, body []byte, headers map[str
 	was := deadLetterOf(m)
 	// Capture has Holdfast's failure headers. They have a Reason if Holdfast has parked the message for an operator.
 	notParkedByHoldfast := m.Capture == nil || m.Capture.Reason == ""
-	added := dlqformat.AddedFields(was.Headers) // another library's failure headers that have ordinary names
+	added := dlqformat.AddedFields(was.Headers, was.Custom) // another library's failure headers that have ordinary names
 	edited := *m.Message
 	edited.Body = body
 	edited.Headers = map[string]any{}
 	for name, value := range was.Headers {
 		addedByLibrary := notParkedByHoldfast && slices.Contains(added, name)
-		if strings.HasPrefix(name, broker.HeaderPrefix) || broker.FailureField(name) || addedByLibrary {
+		if strings.HasPrefix(name, broker.HeaderPrefix) || broker.FailureFieldOf(m.Message, name) || addedByLibrary {
 			edited.Headers[name] = value
 		}
 	}
@@ -85,6 +85,6 @@ func Stamp(m *broker.Message, replay broker.Action, description, by string) {
 func deadLetterOf(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
-		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "", Custom: m.Message.Formats.Custom(),
 	}
 }

@@ -33,7 +33,7 @@ func TestApply_keeps_the_key_and_partition_of_a_replaced_wrapper(t *testing.T) {
 
 func TestApply_replaces_all_headers_but_those_of_the_failure(t *testing.T) {
 	m, _ := applyToRecord("a", "b", map[string]any{"tenant": "eu", "x-exception-fqcn": "E", "x-original-topic": "orders", "x-original-partition": "2"})
-	if m.Headers["tenant"] != nil || dlqformat.KafkaSourceOf(m.Headers).Home() != "orders/2" {
+	if m.Headers["tenant"] != nil || dlqformat.KafkaSourceOf(m.Headers, dlqformat.Custom{}).Home() != "orders/2" {
 		t.Errorf("%v", m.Headers)
 	}
 }

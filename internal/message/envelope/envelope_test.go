@@ -56,7 +56,7 @@ func TestSample_has_every_field_that_outlives_a_delivery(t *testing.T) {
 		"Priority":        true, // kept in Native
 		"OrderingKey":     true, // kept in its header
 		"Wire":            true, // kept in Native
-		"Broker":          true, // the store knows it from the message's place
+		"Formats":         true, // whoever reads the message attaches them
 		"DeduplicationID": true, // only a producer sets it, and a replay must not repeat it
 	}
 	for _, v := range []any{*sample(), *sample().Message} {

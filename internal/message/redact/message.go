@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Message decodes the body of m, and replaces its hidden values with [Mask], both in its Text and in its Tree. It also
@@ -48,7 +49,7 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 			values = elements
 		}
 	}
-	if inside := r.hiddenInPayload(unredacted, body.Text); len(inside) > 0 {
+	if inside := r.hiddenInPayload(m.Formats, unredacted, body.Text); len(inside) > 0 {
 		body.Text = []byte(Mask)
 		return body, []string{WholeBody}, slices.Concat(values, inside)
 	}
@@ -58,14 +59,14 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 // hiddenInPayload returns the hidden values that redaction has missed because they are encoded. A service's own JSON
 // wrapper around a failed message may hold that message in Base64, for example. text is the body before redaction, and
 // shown is the body after it.
-func (r Rules) hiddenInPayload(text, shown []byte) (values []string) {
+func (r Rules) hiddenInPayload(f *formats.Formats, text, shown []byte) (values []string) {
 	if len(r.fields) == 0 {
 		return nil
 	}
-	payload := dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: shown})
+	payload := dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: shown, Custom: f.Custom()})
 	// Look only into a payload that redaction has left as it was.
-	if payload != nil && bytes.Equal(payload, dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: text})) {
-		_, _, values = r.Message(&broker.Message{Body: payload})
+	if payload != nil && bytes.Equal(payload, dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: text, Custom: f.Custom()})) {
+		_, _, values = r.Message(&broker.Message{Body: payload, Formats: f})
 	}
 	return values
 }

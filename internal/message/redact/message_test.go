@@ -27,9 +27,13 @@ func sampleBodies(tb testing.TB) (all []*broker.Message) {
 	descriptors, _ := proto.Marshal(&set)
 	path := filepath.Join(tb.TempDir(), "order.pb")
 	data, _ := os.ReadFile("testdata/bodies.json")
-	err = errors.Join(err, os.WriteFile(path, descriptors, 0o600), json.Unmarshal(data, &all), content.LoadSchemas(path+"#Order:testdata/order.avsc#order:testdata/refund.avsc#refund"))
-	if err != nil {
+	err = errors.Join(err, os.WriteFile(path, descriptors, 0o600), json.Unmarshal(data, &all))
+	schemas, schemaErr := content.WithSchemaFiles(nil, path+"#Order:testdata/order.avsc#order:testdata/refund.avsc#refund")
+	if err := errors.Join(err, schemaErr); err != nil {
 		tb.Fatal(err)
+	}
+	for _, m := range all {
+		m.Formats = schemas
 	}
 	return all
 }
@@ -66,11 +70,12 @@ func TestWhatCannotBeDecodedIsHiddenEntirely(t *testing.T) {
 }
 
 func FuzzMessage(f *testing.F) {
-	for _, m := range sampleBodies(f) {
+	samples := sampleBodies(f)
+	for _, m := range samples {
 		f.Add(m.ContentType, m.Body)
 	}
 	f.Fuzz(func(t *testing.T, kind string, body []byte) {
-		m := &broker.Message{ContentType: kind, Body: body}
+		m := &broker.Message{ContentType: kind, Body: body, Formats: samples[0].Formats}
 		shown, _, _ := New(nil, []string{"card"}).Message(m)
 		_, _ = shown.Tree()
 		if same, err := content.Encode(m, body, nil); err != nil || !bytes.Equal(same, body) {
@@ -81,12 +86,13 @@ func FuzzMessage(f *testing.F) {
 
 func TestAGuessedSchemaRevealsNothing(t *testing.T) {
 	const payment = "\x084111\x02" // a card and an amount, which a refund's schema takes for an order and an amount
-	if err := content.LoadSchemas("testdata/refund.avsc"); err != nil {
+	schemas, err := content.WithSchemaFiles(nil, "testdata/refund.avsc")
+	if err != nil {
 		t.Fatal(err)
 	}
 	rules := New(nil, []string{"card", "amount"})
 	for _, body := range []string{payment, `{"data_base64":"CDQxMTEC"}`} {
-		m := &broker.Message{Body: []byte(body)}
+		m := &broker.Message{Body: []byte(body), Formats: schemas}
 		if shown, _, _ := rules.Message(m); string(shown.Text) != Mask || shown.Problem == nil {
 			t.Errorf("%q is shown as %s", body, shown.Text)
 		}
@@ -94,7 +100,7 @@ func TestAGuessedSchemaRevealsNothing(t *testing.T) {
 			t.Errorf("without rules, %q is shown as %s", body, shown.Text)
 		}
 	}
-	if shown, _, _ := rules.Message(&broker.Message{Type: "refund", Body: []byte(payment)}); shown.Problem != nil {
+	if shown, _, _ := rules.Message(&broker.Message{Type: "refund", Body: []byte(payment), Formats: schemas}); shown.Problem != nil {
 		t.Errorf("a message that names its schema: %v", shown.Problem)
 	}
 }

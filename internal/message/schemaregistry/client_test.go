@@ -62,8 +62,7 @@ func open(t *testing.T, url string) *Client {
 
 func wantDecoded(t *testing.T, url, body string, headers map[string]any, parts ...string) {
 	t.Helper()
-	content.UseRegistry(open(t, url))
-	got := content.Decode(&broker.Message{Body: []byte(body), Headers: headers})
+	got := content.Decode(&broker.Message{Body: []byte(body), Headers: headers, Formats: content.WithRegistry(nil, open(t, url))})
 	for _, part := range parts {
 		if got.Problem != nil || !strings.Contains(string(got.Text), part) {
 			t.Errorf("%s: %q reads as %q (%v), without %s", url, body, got.Text, got.Problem, part)

@@ -26,14 +26,17 @@ type errorFinder struct {
 	*redact.Masker
 	failure       string              // the message's error text
 	maskOtherText func(string) string // is applied to a text that is no error
+	custom        dlqformat.Custom
 }
 
 func (m *Message) errorFinder() errorFinder {
-	return errorFinder{Masker: m.Masker, failure: triage.Failure(m.original), maskOtherText: m.MaskCredentials}
+	return errorFinder{
+		Masker: m.Masker, failure: triage.Failure(m.original), maskOtherText: m.MaskCredentials, custom: m.original.Message.Formats.Custom(),
+	}
 }
 
 // isErrorName reports whether a header or field is named like an error, or is configured as the place of one.
-func isErrorName(name string) bool {
+func (f errorFinder) isErrorName(name string) bool {
 	lower := strings.ToLower(name)
 	for _, part := range errorNameParts {
 		// The part must begin a word, unlike in "default" and "referrer".
@@ -41,7 +44,7 @@ func isErrorName(name string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(dlqformat.InUse().Error, func(custom string) bool {
+	return slices.ContainsFunc(f.custom.Error, func(custom string) bool {
 		return strings.EqualFold(custom, name) || strings.HasSuffix(custom, "."+name)
 	})
 }
@@ -92,7 +95,7 @@ func (f errorFinder) maskJSON(text []byte, isError bool) (shown []byte, changed 
 			isError = enclosing[len(enclosing)-1]
 		case !isText: // numbers, booleans and null stay
 		case bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":")): // the string is a member's name
-			isError = enclosing[len(enclosing)-1] || isErrorName(value)
+			isError = enclosing[len(enclosing)-1] || f.isErrorName(value)
 		default:
 			if masked := f.maskText(value, isError); masked != value {
 				quoted, _ := json.Marshal(masked) // a string cannot fail
@@ -140,7 +143,7 @@ func (f errorFinder) maskTree(v *content.Value, isError bool) (changed bool) {
 		return true
 	}
 	for _, child := range v.Children {
-		if f.maskTree(child, isError || isErrorName(child.Name)) {
+		if f.maskTree(child, isError || f.isErrorName(child.Name)) {
 			changed = true
 		}
 	}
@@ -163,7 +166,7 @@ func (m *Message) maskErrorsInHeaders(maskedHeaders map[string]any) {
 				maskedHeaders[name] = shown
 			}
 		case mayQuoteData(name):
-			if shown, isMasked := finder.maskHeader(value, isErrorName(name) || dlqformat.FailureField(name)); isMasked {
+			if shown, isMasked := finder.maskHeader(value, finder.isErrorName(name) || dlqformat.FailureField(name, finder.custom)); isMasked {
 				maskedHeaders[name] = shown
 			}
 		}

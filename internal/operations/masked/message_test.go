@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -28,7 +29,6 @@ func everything(m *broker.Stored) string {
 }
 
 func TestOf_masks_errors_wherever_libraries_keep_them(t *testing.T) {
-	defer dlqformat.Use(dlqformat.Custom{Error: []string{"x-why"}})()
 	all := []*broker.Stored{
 		stored(`{"requestPayload":`+order+`,"responsePayload":{"errorMessage":"`+failure+`","stackTrace":["at Lindgren"]}}`, nil),
 		stored(`{"message":`+order+`,"exceptions":[{"data":{},"message":"`+failure+`"}]}`, nil),
@@ -46,6 +46,7 @@ func TestOf_masks_errors_wherever_libraries_keep_them(t *testing.T) {
 		all = append(all, stored(order, map[string]any{name: failure}), stored(order, map[string]any{name: []byte(failure)}))
 	}
 	for _, m := range all {
+		m.Message.Formats = &formats.Formats{Headers: dlqformat.Custom{Error: []string{"x-why"}}}
 		before := fmt.Sprint(*m.Message)
 		if got := everything(m); strings.Contains(got, "Lindgren") || !strings.Contains(got, "no account for (hidden)") {
 			t.Errorf("%s %s is shown as %s", m.Message.Body, m.Message.Headers, got)

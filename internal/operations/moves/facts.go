@@ -58,7 +58,7 @@ func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capt
 func asDeadLetter(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
-		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "", Custom: m.Message.Formats.Custom(),
 	}
 }
 

@@ -90,12 +90,12 @@ func (c *change) writesOutsidePayload(original, changed *broker.Stored) bool {
 	}
 	// If a wrapper's payload has fewer values after a move, the field has gone to the wrapper.
 	isWrapped := !bytes.Equal(after, changed.Message.Body)
-	return c.Verb == content.Move && isWrapped && countValues(after) < countValues(before)
+	return c.Verb == content.Move && isWrapped && countValues(original.Message, after) < countValues(original.Message, before)
 }
 
-// countValues counts the values in a body, apart from objects and nulls.
-func countValues(body []byte) (n int) {
-	if tree, _ := content.Decode(&broker.Message{Body: body}).Tree(); tree != nil {
+// countValues counts the values in a payload of m, apart from objects and nulls.
+func countValues(m *broker.Message, payload []byte) (n int) {
+	if tree, _ := content.Decode(&broker.Message{Body: payload, Formats: m.Formats}).Tree(); tree != nil {
 		tree.Walk(func(v *content.Value) {
 			if v.Kind != content.Object && v.Kind != content.Null {
 				n++
@@ -147,6 +147,10 @@ func headerName(m *broker.Message, name string) string {
 func (c *change) applyToHeaders(original, changed *broker.Stored, rules redact.Rules) error {
 	if inner, _ := original.Unwrapped(); inner != original.Message { // a replay sends the headers that are inside the report
 		return dlqformat.ErrOutsidePayload
+	}
+	isRenamedToFailure := c.Verb == content.Rename && broker.FailureFieldOf(original.Message, c.Value)
+	if broker.FailureFieldOf(original.Message, c.Path) || isRenamedToFailure { // Parse does not know the user's own
+		return errFailureHeader
 	}
 	m := changed.Message
 	m.Headers = make(map[string]any, len(m.Headers)+1)

@@ -107,6 +107,8 @@ func (c *change) readNewPath() error {
 	return c.checkPath(path)
 }
 
+var errFailureHeader = errors.New("you can change the message's own headers, but not those that record its failure")
+
 func (c *change) checkPath(path string) error {
 	hasEmptyStep := slices.Contains(strings.Split(path, "."), "") // also true of an empty path
 	switch {
@@ -115,7 +117,7 @@ func (c *change) checkPath(path string) error {
 	case strings.Contains(path, "["):
 		return errors.New("name an item of a list as in body.lines.0.sku")
 	case c.isHeader && (strings.HasPrefix(strings.ToLower(path), broker.HeaderPrefix) || broker.FailureField(path)):
-		return errors.New("you can change the message's own headers, but not those that record its failure")
+		return errFailureHeader
 	}
 	return nil
 }

@@ -29,8 +29,7 @@ func (v *maskedView) Sift(
 ) (broker.Sifted, error) {
 	return v.Sifter.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		v.seen++
-		// The broker's name selects the schema registry. With the wrong one, the fields to hide could have other names.
-		m.Message.Broker = v.brokerName
+		m.Message.Formats = m.Message.Formats.OfBroker(v.brokerName)
 		if moves.IsSecret(v.secrets, m) {
 			v.withheld++
 			return broker.Action{Verb: broker.VerbKeep}, nil

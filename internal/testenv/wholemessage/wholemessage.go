@@ -27,7 +27,7 @@ var notCarried = map[string]string{
 	"Outbox":          "only a publisher sees it",
 	"Wire":            "only a publisher sees it",
 	"DeduplicationID": "only a publisher sees it",
-	"Broker":          "the failure store knows it from the message's place",
+	"Formats":         "whoever reads the message attaches them",
 }
 
 // NotUTF8 is appended to each string field that may hold arbitrary bytes, such as a binary id. It shows whether a copy

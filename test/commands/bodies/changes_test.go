@@ -26,7 +26,7 @@ func TestFormats_are_changed_as_their_libraries_would_write_them(t *testing.T) {
 		message := func(o record) *broker.Message {
 			body, err := f.write(o)
 			must(t, err)
-			return &broker.Message{ContentType: f.contentType, Body: body}
+			return &broker.Message{ContentType: f.contentType, Body: body, Formats: f.schemas}
 		}
 		for range 20 {
 			o := randomRecord(random)

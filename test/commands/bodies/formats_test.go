@@ -109,7 +109,7 @@ func newSample(t *testing.T) sample {
 			must(t, err)
 			id := fmt.Sprint(f.name, "-", i)
 			s.records[id] = o
-			s.messages = append(s.messages, &broker.Message{ID: id, ContentType: f.contentType, Body: body})
+			s.messages = append(s.messages, &broker.Message{ID: id, ContentType: f.contentType, Body: body, Formats: f.schemas})
 		}
 	}
 	s.messages = append(s.messages, &broker.Message{ID: "broken", Body: []byte("\x1f\x8b\x08")})
@@ -154,6 +154,7 @@ func TestFormats_select_alike_on_the_broker(t *testing.T) {
 	b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: url})
 	must(t, err)
 	defer b.Close()
+	b.UseFormats(s.messages[0].Formats)
 	s.checkRandom(t, func(text string) (ids []string, _ triage.Unchecked) {
 		testenv.Eventually(t, time.Minute, "all messages wait", func() bool {
 			depth, err := b.Depth(t.Context(), "dead")
@@ -174,7 +175,7 @@ func storeWith(t *testing.T, messages ...*broker.Message) (*failures.Store, find
 	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
 	must(t, err)
 	t.Cleanup(db.Close)
-	store := failures.New(db)
+	store := failures.New(db).WithFormats(messages[0].Formats)
 	must(t, store.Migrate(t.Context()))
 	in, err := store.Intake(t.Context(), "main", "dead")
 	must(t, err)
@@ -228,7 +229,7 @@ func TestFormats_keep_their_former_paths(t *testing.T) {
 	} {
 		body, err := formats[c.format].write(o)
 		must(t, err)
-		store, find := storeWith(t, &broker.Message{ID: "m", ContentType: formats[c.format].contentType, Body: body})
+		store, find := storeWith(t, &broker.Message{ID: "m", ContentType: formats[c.format].contentType, Body: body, Formats: formats[c.format].schemas})
 		for _, hidden := range []bool{false, true} {
 			rows, _, err := store.Messages.Sample(t.Context(), "")
 			must(t, err)
@@ -251,7 +252,7 @@ func TestFormats_hide_a_field_that_the_schema_lacks(t *testing.T) {
 	protobuf := loadFormats(t)[2]
 	body, err := protobuf.write(record{tenant: "north", state: "NEW"})
 	must(t, err)
-	m := &broker.Message{ContentType: protobuf.contentType, Body: append(body, "\x7a\x044111"...)}
+	m := &broker.Message{ContentType: protobuf.contentType, Body: append(body, "\x7a\x044111"...), Formats: protobuf.schemas}
 	shown, _ := failures.Hiding{Fields: []string{"card"}}.Apply(&broker.Stored{Message: m})
 	if text := string(shown.Message.Body); strings.Contains(text, "4111") || !strings.Contains(text, "north") {
 		t.Error(text)

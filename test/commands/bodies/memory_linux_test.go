@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -97,21 +98,21 @@ func TestMemory_of_a_filter_stays_under_the_cap(t *testing.T) {
 	}
 }
 
-func loadRowSchemas(t *testing.T) {
+func loadRowSchemas(t *testing.T) *formats.Formats {
 	var set descriptorpb.FileDescriptorSet
 	must(t, prototext.Unmarshal([]byte(`file {name: "r" message_type {name: "R"
 		field {name: "rows" number: 1 label: LABEL_REPEATED type: TYPE_MESSAGE type_name: ".R"}
 		field {name: "next" number: 2 type: TYPE_MESSAGE type_name: ".R"}}}`), &set))
-	loadSchemas(t, &set, `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"a_field_with_a_name_that_makes_the_text_as_long_as_allowed","type":"null"}]}}`)
+	return loadSchemas(t, &set, `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"a_field_with_a_name_that_makes_the_text_as_long_as_allowed","type":"null"}]}}`)
 }
 
 func filterLargeBody(t *testing.T, kind, body, refusal string) {
-	loadRowSchemas(t)
 	var packed bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed)
 	_, err := w.Write([]byte(body))
 	must(t, errors.Join(err, w.Close()))
 	b := membroker.New()
+	b.UseFormats(loadRowSchemas(t))
 	b.DeclareQueue("dead")
 	b.Bind(membroker.Exchange, "dead", "dead")
 	const messages = 2 // the first leaves garbage

@@ -76,9 +76,9 @@ func TestFormats_let_a_path_have_the_JSON_names_of_protobuf(t *testing.T) {
 	must(t, prototext.Unmarshal([]byte(`file {name: "c.proto" syntax: "proto3"
 		message_type {name: "Claim" field {name: "policy_holder" number: 1 type: TYPE_MESSAGE type_name: ".Party"}}
 		message_type {name: "Party" field {name: "tax_number" number: 1 type: TYPE_STRING}}}`), &set))
-	loadSchemas(t, &set, avroSchema)
+	schemas := loadSchemas(t, &set, avroSchema)
 	for _, path := range []string{"policy_holder.tax_number", "policyHolder.taxNumber"} {
-		checkPath(t, &broker.Message{ID: "m", ContentType: "application/protobuf; type=Claim", Body: []byte("\x0a\x06\x0a\x044242")}, path)
+		checkPath(t, &broker.Message{ID: "m", ContentType: "application/protobuf; type=Claim", Formats: schemas, Body: []byte("\x0a\x06\x0a\x044242")}, path)
 	}
 }
 
@@ -86,9 +86,9 @@ func TestFormats_let_a_path_have_the_json_name_of_a_field(t *testing.T) {
 	var set descriptorpb.FileDescriptorSet
 	must(t, prototext.Unmarshal([]byte(`file {name: "c.proto" syntax: "proto3"
 		message_type {name: "Party" field {name: "tax_number" json_name: "ssn" number: 1 type: TYPE_STRING}}}`), &set))
-	loadSchemas(t, &set, avroSchema)
+	schemas := loadSchemas(t, &set, avroSchema)
 	for _, path := range []string{"ssn", "tax_number", "taxNumber"} {
-		checkPath(t, &broker.Message{ID: "m", ContentType: "application/protobuf; type=Party", Body: []byte("\n\x044242")}, path)
+		checkPath(t, &broker.Message{ID: "m", ContentType: "application/protobuf; type=Party", Formats: schemas, Body: []byte("\n\x044242")}, path)
 	}
 }
 

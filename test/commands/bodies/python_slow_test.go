@@ -44,9 +44,10 @@ func TestPython_writes_the_bodies_and_reads_the_edits(t *testing.T) {
 		Body                   []byte
 	}
 	must(t, json.Unmarshal(python(t, "write", dir), &cases))
-	must(t, content.LoadSchemas("testdata/python/order.avsc:"+filepath.Join(dir, "shop.pb")))
+	schemas, err := content.WithSchemaFiles(nil, "testdata/python/order.avsc:"+filepath.Join(dir, "shop.pb"))
+	must(t, err)
 	for i, c := range cases {
-		m := &broker.Stored{Message: &broker.Message{Type: c.Type, Body: c.Body}}
+		m := &broker.Stored{Message: &broker.Message{Type: c.Type, Body: c.Body, Formats: schemas}}
 		text := content.Decode(m.Message).Text
 		if !selection(t, c.Filter).Match(m, time.Now()) || selection(t, "-("+c.Filter+")").Match(m, time.Now()) {
 			t.Errorf("%s is wrong about %s", c.Filter, text)

@@ -31,6 +31,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // record is written in each format by that format's library.
@@ -144,9 +145,9 @@ func (o record) xml() ([]byte, error) {
 type format struct {
 	name, contentType string
 	write             func(record) ([]byte, error)
+	schemas           *formats.Formats // for the messages that have such a body
 }
 
-// loadFormats also gives Holdfast their schemas.
 func loadFormats(t *testing.T) []format {
 	codec, err := goavro.NewCodec(avroSchema)
 	must(t, err)
@@ -158,23 +159,25 @@ func loadFormats(t *testing.T) []format {
 	for _, f := range []protoreflect.FileDescriptor{money.File_google_type_money_proto, date.File_google_type_date_proto, timestamppb.File_google_protobuf_timestamp_proto, file} {
 		set.File = append(set.File, protodesc.ToFileDescriptorProto(f))
 	}
-	loadSchemas(t, &set, avroSchema)
+	schemas := loadSchemas(t, &set, avroSchema)
 	return []format{
-		{"json", "application/json", func(o record) ([]byte, error) { return json.Marshal(o.with(nil)) }},
-		{"avro", "application/avro; type=shop.Event", func(o record) ([]byte, error) { return o.avro(codec) }},
-		{"protobuf", "application/protobuf; type=Event", func(o record) ([]byte, error) { return o.protobuf(file.Messages().Get(0)) }},
+		{"json", "application/json", func(o record) ([]byte, error) { return json.Marshal(o.with(nil)) }, schemas},
+		{"avro", "application/avro; type=shop.Event", func(o record) ([]byte, error) { return o.avro(codec) }, schemas},
+		{"protobuf", "application/protobuf; type=Event", func(o record) ([]byte, error) { return o.protobuf(file.Messages().Get(0)) }, schemas},
 		{"msgpack", "application/msgpack", func(o record) ([]byte, error) {
 			return msgpack.Marshal(o.with(object{"amount": float64(o.cents) / 100}))
-		}},
-		{"xml", "application/xml", record.xml},
+		}, schemas},
+		{"xml", "application/xml", record.xml, schemas},
 	}
 }
 
-func loadSchemas(t *testing.T, set *descriptorpb.FileDescriptorSet, avro string) {
+func loadSchemas(t *testing.T, set *descriptorpb.FileDescriptorSet, avro string) *formats.Formats {
 	descriptors, err := proto.Marshal(set)
 	must(t, err)
 	path := filepath.Join(t.TempDir(), "schema")
 	must(t, os.WriteFile(path+".pb", descriptors, 0o600))
 	must(t, os.WriteFile(path+".avsc", []byte(avro), 0o600))
-	must(t, content.LoadSchemas(path+".pb:"+path+".avsc"))
+	schemas, err := content.WithSchemaFiles(nil, path+".pb:"+path+".avsc")
+	must(t, err)
+	return schemas
 }

@@ -55,17 +55,22 @@ type commandBuilder struct {
 	// allowsSideEffects says that the user has consented to reads with side effects, such as counting towards a delivery
 	// limit. The suggested command then need not ask again.
 	allowsSideEffects bool
+
+	ownHeaderArgs string // --error-header and the like
 }
 
 // newCommandBuilder copies the session's settings as they are now. allowsSideEffects may still change in the session,
 // if the user answers a question during the scan.
 func newCommandBuilder(session *queuesession.Session) commandBuilder {
-	return commandBuilder{namespace: session.Runtime.Namespace, noStore: session.Flags.NoStore, allowsSideEffects: session.Reader.AllowsSideEffects}
+	return commandBuilder{
+		namespace: session.Runtime.Namespace, noStore: session.Flags.NoStore, allowsSideEffects: session.Reader.AllowsSideEffects,
+		ownHeaderArgs: queuesession.OwnHeaderArgs(session.Runtime),
+	}
 }
 
 // withAllFlags builds a command that finds failed messages as parked does, such as replay.
 func (c commandBuilder) withAllFlags(words string, operands ...string) string {
-	words += queuesession.OwnHeaderArgs() // --error-header and the like
+	words += c.ownHeaderArgs
 	if c.noStore {
 		words += " --no-store"
 	}

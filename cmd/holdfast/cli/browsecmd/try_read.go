@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/storesession"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -58,7 +59,7 @@ func (s *sampleReader) readFile(ctx context.Context, operands []string) error {
 	if len(typed) > 0 {
 		return cmdutil.Usagef("--file takes no queue or number: to select some of its messages, give --filter or --id")
 	}
-	return s.scan(ctx, exportFile(s.flags.file), triage.Place{Queue: s.flags.file}, exportDepth)
+	return s.scan(ctx, exportFile{s.flags.file, s.Formats}, triage.Place{Queue: s.flags.file}, exportDepth)
 }
 
 func (s *sampleReader) readStore(ctx context.Context, store *storesession.Session, filter failures.Filter) error {
@@ -141,9 +142,12 @@ func (s *sampleReader) loadOriginal(ctx context.Context, store *storesession.Ses
 	return store.Payloads.Original(ctx, number, strings.TrimSpace(s.flags.queueFlags.Why))
 }
 
-// exportFile is the path of a file of holdfast export. It implements [broker.Sifter], so that the same flags select the
+// exportFile is a file of holdfast export. It implements [broker.Sifter], so that the same flags select the
 // same messages as in a queue.
-type exportFile string
+type exportFile struct {
+	path    string
+	formats *formats.Formats
+}
 
 // exportDepth is more messages than a file has, so that a scan reads it to its end.
 const exportDepth = 1 << 30
@@ -162,10 +166,10 @@ func (exportFile) Depth(context.Context, string) (broker.Depth, error) {
 	return broker.Depth{Messages: exportDepth, ReadCost: readcost.Log}, nil
 }
 
-func (path exportFile) Sift(
+func (f exportFile) Sift(
 	ctx context.Context, _ string, _ broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {
-	file, err := os.Open(string(path))
+	file, err := os.Open(f.path)
 	if err != nil {
 		return sum, cmdutil.AsUsage(err)
 	}
@@ -173,6 +177,7 @@ func (path exportFile) Sift(
 	err = triage.ReadExport(file, func(m *broker.Stored) error {
 		sum.Seen++
 		sum.Kept++
+		m.Message.Formats = f.formats
 		action, err := pick(ctx, m)
 		if err == nil && action.Verb == broker.VerbStop {
 			return queuesession.ErrStopScan
@@ -182,5 +187,5 @@ func (path exportFile) Sift(
 	if err == nil || errors.Is(err, queuesession.ErrStopScan) {
 		return sum, nil
 	}
-	return sum, cmdutil.AsUsage(fmt.Errorf("%s: %w", path, err))
+	return sum, cmdutil.AsUsage(fmt.Errorf("%s: %w", f.path, err))
 }

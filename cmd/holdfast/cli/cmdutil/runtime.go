@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -29,6 +30,9 @@ type Runtime struct {
 	Version   string // of this program
 
 	ManagementURL string // of the command's --management, if it has one
+
+	// Formats says how to read messages. A command that adds to it does so before it opens a broker or a store.
+	Formats *formats.Formats
 
 	hiding *Hiding         // nil until [Runtime.Hiding] is first called
 	policy failures.Policy // what the open failure store hides; zero without a store
@@ -69,6 +73,11 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 		PrintError(env.Stderr, markIfReading(ran, NameFlags(ran, err)))
 	}
 	return ExitCode(err)
+}
+
+// Open is Env.Open with a driver that reads messages by r.Formats.
+func (r *Runtime) Open(ctx context.Context, cfg app.Config) (app.Broker, error) {
+	return app.OpenWithFormats(ctx, r.Env.Open, cfg, r.Formats)
 }
 
 // HasBroker reports whether the flags or the environment name a broker.

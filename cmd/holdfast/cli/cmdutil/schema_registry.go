@@ -1,17 +1,23 @@
 package cmdutil
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/schemaregistry"
 )
 
-// UseSchemaRegistry makes this process decode bodies with the registry that the environment names, if any.
-func (e Env) UseSchemaRegistry() error {
+// LoadSchemas adds the schema files and the registry that the environment names to r.Formats.
+func (r *Runtime) LoadSchemas() (err error) {
+	r.Formats, err = content.WithSchemaFiles(r.Formats, r.Getenv("HOLDFAST_SCHEMAS"))
+	return errors.Join(err, r.addSchemaRegistry())
+}
+
+func (r *Runtime) addSchemaRegistry() error {
 	const variable = "HOLDFAST_SCHEMA_REGISTRY"
-	fromFile, err := e.urlInFile(variable) // from HOLDFAST_SCHEMA_REGISTRY_FILE
-	url := e.FlagOrEnv(fromFile, Variables{variable})
+	fromFile, err := r.urlInFile(variable) // from HOLDFAST_SCHEMA_REGISTRY_FILE
+	url := r.FlagOrEnv(fromFile, Variables{variable})
 	if err != nil || url == "" {
 		return err
 	}
@@ -19,6 +25,6 @@ func (e Env) UseSchemaRegistry() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", variable, err)
 	}
-	content.UseRegistry(client)
+	r.Formats = content.WithRegistry(r.Formats, client)
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/ownerkey"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // IsURL reports whether the address of a failure store, as in --store, names a console and not a database.
@@ -51,6 +52,8 @@ type Client struct {
 
 	// Owner proves the user to their own console without a login, where the system cannot name them.
 	Owner ownerkey.Transport
+
+	Formats *formats.Formats // for the messages that the console sends; may be nil
 }
 
 // httpClient follows no redirect, which could lead a request with its token to another host or to plain HTTP. It has no

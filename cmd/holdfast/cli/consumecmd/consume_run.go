@@ -38,7 +38,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	defer disconnect()
 	tasks := []func(context.Context) error{awaitStop}
 	for _, q := range config.queues {
-		cfg, workers, err := q.buildConsumerConfig(config.secretVariables, logger)
+		cfg, workers, err := q.buildConsumerConfig(config.secretVariables, r.Formats, logger)
 		if err != nil {
 			return cmdutil.AsUsage(err)
 		}

@@ -22,7 +22,7 @@ func TestOrderBy_reads_the_field(t *testing.T) {
 		if err := q.flags.Parse([]string{"--exec", "x", "--strict-order", "--order-by", field}); err != nil {
 			t.Fatal(err)
 		}
-		cfg, _, err := q.buildConsumerConfig(nil, slog.New(slog.NewTextHandler(log, nil)))
+		cfg, _, err := q.buildConsumerConfig(nil, nil, slog.New(slog.NewTextHandler(log, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,7 @@ func TestOrderBy_gives_unreadable_bodies_one_key(t *testing.T) {
 	if err := q.flags.Parse([]string{"--exec", "x", "--order-by", "body.id"}); err != nil {
 		t.Fatal(err)
 	}
-	cfg, _, err := q.buildConsumerConfig(nil, slog.New(slog.NewTextHandler(log, nil)))
+	cfg, _, err := q.buildConsumerConfig(nil, nil, slog.New(slog.NewTextHandler(log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

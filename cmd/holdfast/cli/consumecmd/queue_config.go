@@ -14,12 +14,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/consumer/ratelimit"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // buildConsumerConfig returns the configuration of the queue's consumer, and its workers if it has any. secrets names
 // the environment variables that the settings have read, which a command must not inherit.
-func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
-	orderBy, err := sidecar.OrderKey(q.orderBy, logger.With("queue", q.name))
+func (q *queueFlags) buildConsumerConfig(secrets []string, f *formats.Formats, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
+	orderBy, err := sidecar.OrderKey(q.orderBy, f, logger.With("queue", q.name))
 	if err != nil {
 		return holdfast.ConsumerConfig{}, nil, err
 	}

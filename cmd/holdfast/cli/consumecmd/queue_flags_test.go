@@ -19,7 +19,7 @@ func TestConsume_worker_has_time_after_a_batch(t *testing.T) {
 	if err := q.flags.Parse([]string{"--exec", "x", "--worker", "--batch", "80", "--concurrency", "2", "--timeout", "1h"}); err != nil {
 		t.Fatal(err)
 	}
-	cfg, _, err := q.buildConsumerConfig(nil, slog.New(slog.DiscardHandler))
+	cfg, _, err := q.buildConsumerConfig(nil, nil, slog.New(slog.DiscardHandler))
 	if err != nil || cfg.Policy.Timeout != 3*time.Hour || cfg.Concurrency != 160 || cfg.Prefetch != 320 {
 		t.Errorf("%+v, %v", cfg, err)
 	}

@@ -34,7 +34,7 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 	var backoffErr error
 	q.policy.Ladder, backoffErr = cmdutil.ParseBackoff(q.backoff, q.request) // Ladder is the backoff's delays
 	// Only the errors matter here. buildConsumerConfig makes these two values again.
-	_, orderErr := sidecar.OrderKey(q.orderBy, nil)
+	_, orderErr := sidecar.OrderKey(q.orderBy, nil, nil)
 	_, declareErr := q.declare.ForQueue()
 	return errors.Join(mistakes, backoffErr, orderErr, declareErr, q.checkLimits(), q.checkURL(), q.checkHealthURL())
 }

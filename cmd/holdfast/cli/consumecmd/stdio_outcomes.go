@@ -14,7 +14,7 @@ func (f *consumeFlags) answerTests(r *cmdutil.Runtime, config *consumeConfig) er
 	silent := slog.New(slog.DiscardHandler) // the package reads stderr only for the reason of an exit
 	queues := map[string]sidecar.TestedQueue{}
 	for _, q := range config.queues {
-		cfg, _, err := q.buildConsumerConfig(config.secretVariables, silent)
+		cfg, _, err := q.buildConsumerConfig(config.secretVariables, nil, silent)
 		if err != nil {
 			return cmdutil.AsUsage(err)
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // ConfigFlags configure a failure store, and the brokers whose failed messages it takes. A flag overrides the file, and
@@ -88,10 +87,8 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 		return nil, files, cmdutil.AsUsage(mistakes)
 	}
 
-	// The schema registries and the custom formats of failure headers apply to the whole process.
-	content.UseBrokerRegistries(config.Registries(primary.Config.URL))
-	forgetHeaders := dlqformat.Use(config.Headers)
-	return &app.StoreService{Config: config, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: forgetHeaders}, files, nil
+	withFile := content.WithBrokerRegistries(r.Formats.WithHeaders(config.Headers), config.Registries(primary.Config.URL))
+	return &app.StoreService{Config: config, Open: r.Open, OpenStore: r.OpenStore, Files: files, Formats: withFile}, files, nil
 }
 
 // chooseDatabases sets c.Store, the failure store's database, from the flags, the file and the variables. In two cases,

@@ -67,9 +67,10 @@ func (f *importFlags) run(ctx context.Context, r *cmdutil.Runtime, path string) 
 	}
 	defer session.Close(ctx, &err)
 	options := triage.ImportOptions{
-		Queue:  f.toQueue,
-		DryRun: f.dryRun,
-		Enter:  func(queue, source string) error { return getConsentToRead(ctx, session, queue, source) },
+		Queue:   f.toQueue,
+		DryRun:  f.dryRun,
+		Formats: r.Formats,
+		Enter:   func(queue, source string) error { return getConsentToRead(ctx, session, queue, source) },
 	}
 	config := moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: f.toQueue != "", DryRun: f.dryRun}
 	checker, err := r.NewCopyChecker(session.Driver, &f.where.Management, config, f.acceptRisks)

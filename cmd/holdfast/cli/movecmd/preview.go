@@ -225,6 +225,6 @@ func warnUnmatched(r *cmdutil.Runtime, queue string, selection triage.Selection,
 	rejected := outcome.Unmatched - outcome.Unchecked.Count // The filter could not judge the unchecked ones.
 	mayMatch := outcome.Moved + outcome.Refused + outcome.Failed + outcome.Gone + outcome.Left()
 	if !selection.Empty() && rejected > 0 && mayMatch == 0 {
-		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(rejected, "failed message"), queuesession.NoMatchHint(selection))
+		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(rejected, "failed message"), queuesession.NoMatchHint(r, selection))
 	}
 }

@@ -36,10 +36,8 @@ func replay(ctx context.Context, r *cmdutil.Runtime, f *replayFlags, operands []
 	}
 	defer f.selector.FailForUnmatchedIDs(&err)
 
-	// A replay strips from each copy the headers that a failure has added. Package dlqformat keeps the names of those
-	// for the whole process, so --remove-header adds its names there until the command ends.
-	forgetRemovedHeaders := dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})
-	defer forgetRemovedHeaders()
+	// The drivers strip these from each copy, along with the headers that a failure has added.
+	r.Formats = r.Formats.WithHeaders(dlqformat.Custom{Remove: f.removeHeaders})
 
 	// Connect, and resolve the typed names: the sources, which are the work queues whose failed messages are meant,
 	// and the queue of --to-queue, if any.

@@ -150,7 +150,7 @@ func (s *queueSearch) reportNoMatch(ctx context.Context, selection triage.Select
 		return
 	}
 	noMatch := s.Scope("the parked and dead-letter queues").Empty(coverage.Matches)
-	s.Runtime.Notef("%s; holdfast parked shows what has failed%s", noMatch, queuesession.NoMatchHint(selection))
+	s.Runtime.Notef("%s; holdfast parked shows what has failed%s", noMatch, queuesession.NoMatchHint(s.Runtime, selection))
 	s.Runtime.NoteEmbeddedFolder()
 }
 

@@ -30,7 +30,7 @@ func maskFunc(r *cmdutil.Runtime, onlyBody bool) func(*broker.Stored) *broker.St
 func maskedAside(r *cmdutil.Runtime, a store.Aside, onlyBody bool) store.Aside {
 	headers, _ := typed.Unmarshal(a.Headers) // headers that cannot be decoded count as none
 	m := &broker.Stored{Queue: a.Queue, Message: &broker.Message{
-		Body: a.Payload, Headers: headers, ContentType: a.ContentType, Type: a.Type,
+		Body: a.Payload, Headers: headers, ContentType: a.ContentType, Type: a.Type, Formats: r.Formats,
 		Origin: broker.Origin{Exchange: a.Exchange, Key: a.Key, Queue: a.Queue},
 	}}
 	a.Note = r.Hiding().Text(m, a.Note)
@@ -44,7 +44,9 @@ func maskedAside(r *cmdutil.Runtime, a store.Aside, onlyBody bool) store.Aside {
 // maskedRow returns a row of the outbox without its hidden values. A rule may depend on the routing key, and a row can
 // have several, so it is masked once for each, and once without a key.
 func maskedRow(r *cmdutil.Runtime, row store.Row, onlyBody bool) store.Row {
-	m := &broker.Stored{Message: &broker.Message{Body: row.Payload, Headers: map[string]any{}, ContentType: row.ContentType, Type: row.Type}}
+	m := &broker.Stored{Message: &broker.Message{
+		Body: row.Payload, Headers: map[string]any{}, ContentType: row.ContentType, Type: row.Type, Formats: r.Formats,
+	}}
 	for name, value := range row.Headers {
 		m.Message.Headers[name] = value
 	}

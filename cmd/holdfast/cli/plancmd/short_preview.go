@@ -125,7 +125,7 @@ func printFirstBody(session *storesession.Session, out *render.Details, first fa
 		return
 	}
 	// MaskedByConsole flags a message to which the store's policy has been applied, so that Hiding skips that policy.
-	m := &broker.Stored{Message: &broker.Message{Body: []byte(first.Text)}, Native: map[string]string{cmdutil.MaskedByConsole: "true"}}
+	m := &broker.Stored{Message: &broker.Message{Body: []byte(first.Text), Formats: session.Formats}, Native: map[string]string{cmdutil.MaskedByConsole: "true"}}
 	body := session.Hiding().Stored(m).Message.Body
 	oneLine := strings.Join(strings.Fields(string(body)), " ")
 	out.Field("first body", render.Truncate(render.Printable(oneLine), maxBodyWidth))

@@ -126,7 +126,7 @@ func parseConditions(all []string) ([]triage.Condition, error) {
 }
 
 // NoMatchHint returns a likely reason why a selection matches nothing, to be appended to that sentence, or "".
-func NoMatchHint(s triage.Selection) string {
+func NoMatchHint(r *cmdutil.Runtime, s triage.Selection) string {
 	values := append([]string{s.Error}, s.IDs...)
 	for _, key := range s.Keys {
 		values = append(values, key.String())
@@ -137,7 +137,7 @@ func NoMatchHint(s triage.Selection) string {
 	switch {
 	case strings.Contains(strings.Join(values, ""), ","): // Some value has a comma.
 		return "; a comma does not make a list here, so run the command once for each value"
-	case len(s.Groups) > 0 && OwnHeaderArgs() == "":
+	case len(s.Groups) > 0 && OwnHeaderArgs(r) == "":
 		return "; if you listed the group with flags such as --error-header, repeat them"
 	}
 	return ""

@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // SuggestedCommand returns a command for the user to paste. verb is the command's name, and may have flags after it.
@@ -29,7 +28,7 @@ func SuggestedCommand(r *cmdutil.Runtime, verb string, where Flags, operands ...
 	if where.AllowSideEffects {
 		text += " --allow-side-effects"
 	}
-	text += OwnHeaderArgs()
+	text += OwnHeaderArgs(r)
 	if r.Namespace != app.DefaultNamespace {
 		text += " --namespace " + textfmt.ShellWord(r.Namespace)
 	}
@@ -39,8 +38,8 @@ func SuggestedCommand(r *cmdutil.Runtime, verb string, where Flags, operands ...
 // OwnHeaderArgs returns the flags, such as --error-header, with which the user has named the headers of their own retry
 // code. Each has a space before it. A suggested command must repeat them, because the groups and queues of messages
 // depend on them.
-func OwnHeaderArgs() (text string) {
-	custom := dlqformat.InUse()
+func OwnHeaderArgs(r *cmdutil.Runtime) (text string) {
+	custom := r.Formats.Custom()
 	args := slices.Concat(
 		cmdutil.FlagArgs("error-header", custom.Error...), cmdutil.FlagArgs("origin-header", custom.Origin...),
 		cmdutil.FlagArgs("counter-header", custom.Counter...), cmdutil.FlagArgs("payload-field", custom.Payload...),

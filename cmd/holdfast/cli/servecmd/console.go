@@ -87,7 +87,7 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 	logger := slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	service.Config.MakeTemporary(app.TemporaryConfig{Folder: folder, Names: names, AcceptCharge: f.allowSideEffects, Logger: logger})
 	site, err := service.TemporarySite(ctx, func(b *app.ServedBroker) app.BrokerMonitorConfig {
-		sources := app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{}}
+		sources := app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: service.OpenBroker, Surveys: &app.SurveyMemo{}}
 		return app.BrokerMonitorConfig{Every: defaultServeEvery, Timeout: defaultServeEvery, Examine: newGatherFunc(sources, b.Surveyed)}
 	})
 	if err != nil {

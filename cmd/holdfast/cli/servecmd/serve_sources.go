@@ -69,11 +69,13 @@ func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
 
 // configWithStore returns the sources that serve with a store polls for the broker b. The flags, the databases and
 // Prometheus are checked only with the primary broker.
-func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b *app.ServedBroker) app.GatherConfig {
+func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, service *app.StoreService, b *app.ServedBroker) app.GatherConfig {
+	c := service.Config
 	if b != c.PrimaryBroker() {
-		return app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Timeout: f.timeout}
+		return app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: service.OpenBroker, Timeout: f.timeout}
 	}
 	cfg := f.baseConfig(r)
+	cfg.Open = service.OpenBroker
 	cfg.Broker = b.Config
 	cfg.Management = b.Management
 	cfg.Store = c.OutboxDatabase()

@@ -111,7 +111,7 @@ func (s *storeServer) open(ctx context.Context, service *app.StoreService, previ
 	site, err := service.Site(ctx, app.SiteConfig{
 		Previous: previous, Logger: s.logger, NewCopyFolder: newServeCopyFolder,
 		Monitor: func(b *app.ServedBroker) app.BrokerMonitorConfig {
-			sources := s.flags.monitor.configWithStore(s.runtime, service.Config, b)
+			sources := s.flags.monitor.configWithStore(s.runtime, service, b)
 			moreQueues := b.Surveyed
 			return s.flags.monitorConfig(sources, moreQueues, s.logger)
 		},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // OrderKey parses the value of --order-by, and returns a function that reads this field from a message. The consumer
@@ -17,7 +18,7 @@ import (
 //
 // The function warns of the first message that lacks the field, because a typing error would silently switch the order
 // off.
-func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string, error) {
+func OrderKey(field string, f *formats.Formats, logger *slog.Logger) (func(*holdfast.Message) string, error) {
 	var read func(*holdfast.Message) string
 	switch source, path, _ := strings.Cut(field, "."); {
 	case field == "":
@@ -31,7 +32,7 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	case source == "header" && path != "":
 		read = func(m *holdfast.Message) string { return headerTextAt(m.Headers, path) }
 	case source == "body" && path != "":
-		read = bodyKey(path, logger)
+		read = bodyKey(path, f, logger)
 	default:
 		return nil, errors.New("--order-by must be ordering_key, body.FIELD, header.NAME, key or correlation_id")
 	}
@@ -51,10 +52,12 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 // may really have the same key, so they must run one at a time.
 const unreadableKey = "(unreadable)"
 
-func bodyKey(path string, logger *slog.Logger) func(*holdfast.Message) string {
+func bodyKey(path string, f *formats.Formats, logger *slog.Logger) func(*holdfast.Message) string {
 	var warn sync.Once
 	return func(m *holdfast.Message) string {
-		tree, err := content.Decode(m).Tree()
+		withFormats := *m
+		withFormats.Formats = f
+		tree, err := content.Decode(&withFormats).Tree()
 		if key := keyInBody(tree, path); key != "" || err == nil { // a readable body may simply lack the field
 			return key
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -19,18 +20,18 @@ var ErrExportsEverything = cmdutil.Usagef("--without-hidden needs the URL of hol
 	"An export from a broker or a database has every value, so nothing was exported")
 
 // Local returns a backend that works on the database itself, so no roles apply. hiding returns the command's rules for
-// the values that it must not print.
-func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
+// the values that it must not print. f are the formats of s.
+func Local(s *failures.Store, f *formats.Formats, hiding func() *cmdutil.Hiding) Backend {
 	return Backend{
 		Records:  localRecords{s},
 		Messages: localMessages{s.Messages, hiding},
 		Groups:   localGroups{s.Groups, s},
 		Plans:    localPlans{s.Plans, s, hiding},
-		Payloads: localPayloads{s.Messages, hiding},
+		Payloads: localPayloads{s.Messages, hiding, f},
 		Sources:  localSources{s.SourceQueues(), s},
 
 		findUnstored: findInDatabase(s),
-		withTracker:  func(t failures.Tracker) Backend { return Local(s.WithTracker(t), hiding) },
+		withTracker:  func(t failures.Tracker) Backend { return Local(s.WithTracker(t), f, hiding) },
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Payloads reads whole messages, with their headers and bodies.
@@ -36,6 +37,7 @@ func IsMasked(m *broker.Stored) bool { return m.Native[cmdutil.MaskedByConsole] 
 type localPayloads struct {
 	messages failures.Messages
 	hiding   func() *cmdutil.Hiding
+	formats  *formats.Formats
 }
 
 func (l localPayloads) Scan(ctx context.Context, p *failures.Place, only []int64, visit func(int64, *broker.Stored) error) error {
@@ -59,9 +61,9 @@ func (l localPayloads) Original(ctx context.Context, number int64, _ string) (*b
 }
 
 func (l localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, bool, error) {
-	m := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers, ContentType: p.Edit.ContentType}
+	m := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers, ContentType: p.Edit.ContentType, Formats: l.formats}
 	for _, target := range p.Targets { // an edit is for one message, so there is at most one target
-		m.Broker = target.Broker
+		m.Formats = l.formats.OfBroker(target.Broker)
 		m.Origin.Queue = target.Queue
 	}
 	// ForBody prints its own note if it hides something, so the caller need not warn.
@@ -88,7 +90,7 @@ func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, only []int6
 		if _, isWanted := slices.BinarySearch(only, line.Number); only != nil && !isWanted {
 			continue
 		}
-		m, err := readTransfer(line)
+		m, err := r.readTransfer(line)
 		if err == nil {
 			err = visit(line.Number, m)
 		}
@@ -99,12 +101,12 @@ func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, only []int6
 }
 
 // readTransfer decodes a message that a console has sent, and flags it if hidden values are missing.
-func readTransfer(t envelope.Transfer) (*broker.Stored, error) {
+func (r remotePayloads) readTransfer(t envelope.Transfer) (*broker.Stored, error) {
 	m, err := envelope.Read(t.Envelope, t.Body)
 	if err != nil {
 		return nil, fmt.Errorf("message %d: %w", t.Number, err)
 	}
-	m.Message.Broker = t.Broker
+	m.Message.Formats = r.api.Formats.OfBroker(t.Broker)
 	if m.Native == nil {
 		m.Native = map[string]string{}
 	}
@@ -123,7 +125,7 @@ func (r remotePayloads) Original(ctx context.Context, number int64, why string) 
 	if err != nil {
 		return nil, explainNotFound(err)
 	}
-	return readTransfer(t)
+	return r.readTransfer(t)
 }
 
 func (r remotePayloads) EditedBody(ctx context.Context, p *failures.Plan) ([]byte, bool, error) {

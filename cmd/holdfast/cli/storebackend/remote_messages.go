@@ -154,7 +154,7 @@ func (ms remoteMessages) open(ctx context.Context, path string, query url.Values
 	entry := &m.Entry
 	entry.Headers = typed.Table(headers)
 	m.Hidden = page.Payload.Hidden
-	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: entry.Body, Broker: m.Broker}}
+	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: entry.Body, Formats: ms.api.Formats.OfBroker(m.Broker)}}
 	// The console sends a masked body decoded, so the message's content type and encoding no longer fit it. If the body
 	// is edited, the console encodes it again.
 	if !page.Payload.BodyMasked {

@@ -62,7 +62,7 @@ func (f *rescueFlags) run(ctx context.Context, r *cmdutil.Runtime, file, folder 
 		return explainUnrescuable(err)
 	}
 	defer db.Close()
-	s := failures.New(db)
+	s := failures.New(db).WithFormats(r.Formats)
 	if err := s.Check(ctx); err != nil && !errors.Is(err, failuredb.ErrNotMigrated) {
 		return explainUnrescuable(err)
 	}

@@ -145,8 +145,8 @@ func (s *Session) connect(ctx context.Context, config app.StoreConfig) error {
 		if err != nil {
 			return err
 		}
-		s.database = failures.New(db)
-		s.Backend = storebackend.Local(s.database, s.Hiding)
+		s.database = failures.New(db).WithFormats(s.Formats)
+		s.Backend = storebackend.Local(s.database, s.Formats, s.Hiding)
 		s.Close = db.Close
 		return nil
 	}
@@ -157,6 +157,7 @@ func (s *Session) connect(ctx context.Context, config app.StoreConfig) error {
 	if err != nil {
 		return err
 	}
+	api.Formats = s.Formats
 	s.api = api
 	s.consoleURL = api.URL
 	s.Backend = storebackend.Remote(api)

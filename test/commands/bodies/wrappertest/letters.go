@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 )
 
 // Raw is a message as the broker's own client sees it.
@@ -79,7 +80,7 @@ type format struct {
 	write             func(record) ([]byte, error)
 }
 
-var formats = []format{
+var bodyFormats = []format{
 	{"JSON", "application/json", func(r record) ([]byte, error) { return json.MarshalIndent(r, "", " ") }},
 	{"XML", "application/xml", func(r record) ([]byte, error) { return xml.Marshal(r) }},
 	{"MessagePack", "application/msgpack", func(r record) ([]byte, error) { return msgpack.Marshal(r) }},
@@ -91,14 +92,16 @@ var formats = []format{
 	}},
 }
 
-func loadSchemas(t *testing.T) {
+func loadSchemas(t *testing.T) *formats.Formats {
 	var set descriptorpb.FileDescriptorSet
 	must(t, prototext.Unmarshal([]byte(`file {name: "part.proto" message_type {name: "Part"
 		field {name: "name" number: 1 type: TYPE_STRING} field {name: "number" number: 2 type: TYPE_INT32}}}`), &set))
 	path := filepath.Join(t.TempDir(), "schema")
 	must(t, os.WriteFile(path+".pb", written(proto.Marshal(&set)), 0o600))
 	must(t, os.WriteFile(path+".avsc", []byte(avroSchema), 0o600))
-	must(t, content.LoadSchemas(path+".pb:"+path+".avsc"))
+	f, err := content.WithSchemaFiles(nil, path+".pb:"+path+".avsc")
+	must(t, err)
+	return f
 }
 
 // encoding is what a producer puts around a body. It is for all formats, unless it names some.

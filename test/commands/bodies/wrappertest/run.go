@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -32,6 +33,7 @@ import (
 type Driver interface {
 	triage.Importer
 	broker.Drainer
+	UseFormats(*formats.Formats)
 }
 
 // Env is a broker. Send and Receive use its own client.
@@ -69,13 +71,14 @@ var ways = []way{
 // Run runs each way with each wrapper.
 func Run(t *testing.T, env Env) {
 	t.Log("seed", env.Seed)
-	loadSchemas(t)
+	schemas := loadSchemas(t)
+	env.Driver.UseFormats(schemas)
 	for i, wrapper := range env.Wrappers {
 		for j, way := range ways {
 			t.Run(wrapper.Name+"/"+way.name, func(t *testing.T) {
 				t.Parallel()
 				random := rand.New(rand.NewPCG(env.Seed, uint64(i*len(ways)+j)))
-				r := &run{T: t, Env: env, dead: env.NewQueue(t), source: env.NewQueue(t), name: fmt.Sprint("new ", random.Int64())}
+				r := &run{T: t, Env: env, schemas: schemas, dead: env.NewQueue(t), source: env.NewQueue(t), name: fmt.Sprint("new ", random.Int64())}
 				r.sendLetters(random, wrapper, way)
 				way.send(r)
 				r.checkArrivals()
@@ -87,6 +90,7 @@ func Run(t *testing.T, env Env) {
 type run struct {
 	*testing.T
 	Env
+	schemas      *formats.Formats
 	dead, source string
 	name         string // that an edit sets
 	letters      []letter
@@ -105,7 +109,7 @@ func must(t *testing.T, err error) {
 }
 
 func (r *run) sendLetters(random *rand.Rand, wrapper Wrapper, way way) {
-	for _, f := range formats {
+	for _, f := range bodyFormats {
 		for _, e := range encodings {
 			l := letter{name: f.name + " in " + e.name, path: "body." + wrapper.Path + e.path + "name"}
 			write := func(item record, tenant string) Raw {
@@ -209,7 +213,7 @@ func (r *run) export() io.Reader {
 }
 
 func (r *run) importTo(queue string, file io.Reader) {
-	done, err := triage.Import(r.Context(), r.Driver, file, triage.ImportOptions{Queue: queue, Bad: func(_ int, err error) { r.Error(err) }})
+	done, err := triage.Import(r.Context(), r.Driver, file, triage.ImportOptions{Queue: queue, Formats: r.schemas, Bad: func(_ int, err error) { r.Error(err) }})
 	r.wantAll(done.Moved, err)
 }
 
@@ -237,7 +241,7 @@ func (r *run) ingest() *failures.Store {
 	db, err := sqlite.Open(r.Context(), sqlite.Config{Path: filepath.Join(r.TempDir(), "store.db")})
 	must(r.T, err)
 	r.Cleanup(db.Close)
-	store := failures.New(db)
+	store := failures.New(db).WithFormats(r.schemas)
 	must(r.T, store.Migrate(r.Context()))
 	server, err := failures.NewServer(store, failures.ServerConfig{
 		Brokers: []failures.Broker{{Name: "main", Driver: r.Driver, Queues: []string{r.dead}, Rules: testenv.NoPolicies}}, Logger: slog.New(slog.DiscardHandler),

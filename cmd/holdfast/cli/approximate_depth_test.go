@@ -76,6 +76,7 @@ func (b *cloudBroker) Provision(_ context.Context, needs []broker.Needs) (broker
 func (b *cloudBroker) CheckGrants(context.Context, broker.Needs) error { return b.refusal }
 
 func TestCloud_a_stale_count_ends_no_scan(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"parked orders": " 20 failed", "peek orders --limit 0": "20 of 20 shown", "show orders #20": "#20", "export orders": `"position":20`,
 		"replay orders --yes": "replayed 20, kept 0", "replay orders --dry-run": "20 of 20", "replay --from orders.parked": "replayed 20, kept 0",
@@ -93,6 +94,7 @@ func TestCloud_a_stale_count_ends_no_scan(t *testing.T) {
 }
 
 func TestCloud_a_move_that_sees_fewer_than_it_counted_is_incomplete(t *testing.T) {
+	t.Parallel()
 	for line, code := range map[string]int{
 		"parked orders": cmdutil.ExitOK, "peek orders --limit 0": cmdutil.ExitOK, "replay orders --dry-run": cmdutil.ExitOK,
 		"replay orders --yes": cmdutil.ExitIncomplete, "replay --from orders.parked": cmdutil.ExitIncomplete, "replay orders --limit 30 --yes": cmdutil.ExitIncomplete,
@@ -109,6 +111,7 @@ func TestCloud_a_move_that_sees_fewer_than_it_counted_is_incomplete(t *testing.T
 }
 
 func TestCloud_a_limit_or_a_selection_makes_no_move_incomplete(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"replay orders --limit 5 --yes": "replayed 5", "discard orders --limit 5 --yes": "discarded 5", "replay orders --id #3 --yes": "replayed 1",
 	} {
@@ -121,6 +124,7 @@ func TestCloud_a_limit_or_a_selection_makes_no_move_incomplete(t *testing.T) {
 }
 
 func TestCloud_a_doubtful_total_says_so(t *testing.T) {
+	t.Parallel()
 	for line, code := range map[string]int{
 		"parked orders": cmdutil.ExitOK, "peek orders": cmdutil.ExitOK, "replay orders --dry-run": cmdutil.ExitOK, "show orders nobody": cmdutil.ExitIncomplete,
 		"replay orders": cmdutil.ExitIncomplete, "discard orders --yes": cmdutil.ExitIncomplete, "export orders": cmdutil.ExitIncomplete, "resume orders": cmdutil.ExitIncomplete,
@@ -137,6 +141,7 @@ func TestCloud_a_doubtful_total_says_so(t *testing.T) {
 }
 
 func TestCloud_a_replay_by_URL_scans_once(t *testing.T) {
+	t.Parallel()
 	f, b := newCloudFake(t, 1)
 	f.park("orders.dlq", "a")
 	f.want(f.run("replay", "https://host/orders", "--from", "https://host/orders.dlq", "--yes"), cmdutil.ExitOK, "replayed 1")
@@ -146,6 +151,7 @@ func TestCloud_a_replay_by_URL_scans_once(t *testing.T) {
 }
 
 func TestCloud_the_driver_finds_dead_letter_queues(t *testing.T) {
+	t.Parallel()
 	f, _ := newCloudFake(t, 0)
 	for _, q := range []string{"bills", "graveyard", "topic"} {
 		f.DeclareQueue(q)
@@ -157,6 +163,7 @@ func TestCloud_the_driver_finds_dead_letter_queues(t *testing.T) {
 }
 
 func TestCloud_provision_and_check(t *testing.T) {
+	t.Parallel()
 	f, b := newCloudFake(t, 0)
 	f.want(f.run("provision", "orders", "--role", "consumer=app", "--role", "store", "--from", "dead"), cmdutil.ExitOK, "resource {}", "receipt_queue: main")
 	if got := fmt.Sprint(b.needs); got != "[{consumer orders [] main app} {store orders [dead] main }]" {

@@ -13,6 +13,7 @@ import (
 )
 
 func TestAnEmptyParkedQueueHidesNoDeadLetters(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.dlq", "from-before")
 	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "orders: 1 failed", "1  bank down", "holdfast replay orders\n")
@@ -23,6 +24,7 @@ func TestAnEmptyParkedQueueHidesNoDeadLetters(t *testing.T) {
 }
 
 func TestANameAloneLetsNoCommandTakeLiveWork(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("payment")
 	f.sendPlain("payment.failed")
@@ -36,6 +38,7 @@ func TestANameAloneLetsNoCommandTakeLiveWork(t *testing.T) {
 }
 
 func TestACommandListsTheQueuesOnceAtTheBrokersHost(t *testing.T) {
+	t.Parallel()
 	for _, line := range []string{"parked", "parked orders", "replay orders"} {
 		f := newFake(t)
 		var asked []string

@@ -146,6 +146,7 @@ func (f *fake) terminal() *fake {
 
 // TestEmptyValues_are_refused: a shell variable that is not set must not select every message.
 func TestEmptyValues_are_refused(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{
 		{"discard", "--group", ""},
 		{"discard", "--from", ""},
@@ -175,6 +176,7 @@ func TestEmptyValues_are_refused(t *testing.T) {
 
 // TestAccidentalValues_are_refused: a script has computed a zero, or a variable without quotes has vanished.
 func TestAccidentalValues_are_refused(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"discard orders --limit 0":                       "--limit is 0",
 		"replay orders --limit 0":                        "--limit is 0",
@@ -198,6 +200,7 @@ func TestAccidentalValues_are_refused(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for line, want := range map[string]string{
 		"replay":                                      "or --group, which acts on every queue with that group",
@@ -237,6 +240,7 @@ func TestUsage(t *testing.T) {
 }
 
 func TestNoBroker(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.env.Getenv = func(string) string { return "" }
 	f.want(f.run("parked", "orders"), cmdutil.ExitUsage, "which broker?")
@@ -246,6 +250,7 @@ func TestNoBroker(t *testing.T) {
 }
 
 func TestUnreachable(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		class error
 		code  int
@@ -268,6 +273,7 @@ func TestUnreachable(t *testing.T) {
 }
 
 func TestParked(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	f.park("orders.parked", "capture-99", func(c *broker.Capture, m *broker.Message) {
@@ -291,6 +297,7 @@ func TestParked(t *testing.T) {
 }
 
 func TestParked_fits_a_terminal(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.park("orders.parked", strings.Repeat("x", 40), func(c *broker.Capture, m *broker.Message) {
 		c.Error, c.Origin.Key = strings.Repeat("漢字", 60), strings.Repeat("key.", 40)
@@ -310,6 +317,7 @@ func TestParked_fits_a_terminal(t *testing.T) {
 }
 
 func TestParked_of_a_shared_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("holdfast.parked", "mine")
 	f.park("holdfast.parked", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
@@ -321,6 +329,7 @@ func TestParked_of_a_shared_queue(t *testing.T) {
 }
 
 func TestPeek(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "capture-01", func(_ *broker.Capture, m *broker.Message) {
 		m.Body = []byte("one\ttab\n\x1b]0;owned\x07 \u202etxt")
@@ -340,6 +349,7 @@ func TestPeek(t *testing.T) {
 }
 
 func TestShow(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "capture-01", func(c *broker.Capture, m *broker.Message) {
 		m.Body = []byte("raw\x00body")
@@ -360,12 +370,14 @@ func TestShow(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("version"), cmdutil.ExitOK, "holdfast ", "commit ", "go1.")
 	f.want(f.run("version", "--output", "json"), cmdutil.ExitOK, `"version":`, `"go":"go1.`)
 }
 
 func TestCompletion(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("help", "--all"), cmdutil.ExitOK, "completion")
 	f.want(f.run("completion", "bash"), cmdutil.ExitOK, "complete -o default -F __start_holdfast holdfast")
@@ -388,6 +400,7 @@ func (b *notifyingWriter) Write(p []byte) (int, error) {
 }
 
 func TestQuestion_ends_with_a_signal(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.parkMany(1)
 	signals := make(chan os.Signal, 1)
@@ -411,6 +424,7 @@ type fullDiskWriter struct{}
 func (fullDiskWriter) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
 func TestAFailedWriteToStdoutFailsTheCommand(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "0123456789abcdef")
 	for _, args := range [][]string{{"show", "orders", "#1"}, {"peek", "orders"}, {"parked", "orders"}, {"version"}} {

@@ -58,6 +58,7 @@ func (f *fake) awaitCounters(base string, want holdfast.Books) {
 
 // TestConsume_worker_parks_no_neighbour of a message that kills it, even with a single attempt.
 func TestConsume_worker_parks_no_neighbour(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.send(7)
 	if err := f.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{Type: "killer"}); err != nil {
@@ -73,6 +74,7 @@ func TestConsume_worker_parks_no_neighbour(t *testing.T) {
 }
 
 func TestConsume_worker_that_cannot_start_spends_no_attempt(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.send(3)
 	mended := filepath.Join(t.TempDir(), "mended")
@@ -90,6 +92,7 @@ func TestConsume_worker_that_cannot_start_spends_no_attempt(t *testing.T) {
 
 // TestConsume_is_not_ready_without_a_worker, even if no message shows it: a broken release must not pass a readiness probe.
 func TestConsume_is_not_ready_without_a_worker(t *testing.T) {
+	t.Parallel()
 	for _, broken := range []string{"exit 1", "{ sleep 0.01; continue; }"} {
 		f := newFake(t)
 		mended := filepath.Join(t.TempDir(), "mended")
@@ -111,6 +114,7 @@ func TestConsume_is_not_ready_without_a_worker(t *testing.T) {
 }
 
 func TestConsume_worker_at_a_signal(t *testing.T) {
+	t.Parallel()
 	for grace, left := range map[string]int{"1h": 0, "0s": 1} {
 		f := newFake(t)
 		f.send(1)
@@ -133,6 +137,7 @@ func TestConsume_worker_at_a_signal(t *testing.T) {
 }
 
 func TestConsume_worker_answers_requests(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("caller")
 	if err := f.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{ReplyTo: "caller", CorrelationID: "c-1"}); err != nil {
@@ -189,6 +194,7 @@ queues:
 }
 
 func TestConsume_config_stops_all_queues_together(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t)
 		f.DeclareQueue("mail")
@@ -201,6 +207,7 @@ func TestConsume_config_stops_all_queues_together(t *testing.T) {
 }
 
 func TestConsume_config_reports_all_mistakes_and_quotes_none(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	r := f.run("consume", "--tries", "2", "--config", queuesFile(t, `secret: 1
 broker: {url: {env: secret}}
@@ -227,6 +234,7 @@ queues:
 }
 
 func TestConsume_check(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.send(2)
 	var opened app.Config
@@ -251,6 +259,7 @@ func TestConsume_check(t *testing.T) {
 }
 
 func TestConsume_check_names_what_only_a_start_can_refuse(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for flag, want := range map[string]string{"--strict-order": "can keep a strict order", "--request": "carries replies"} {
 		got := f.run("consume", "--queue", "orders", "--exec", "exit 0", "--check", flag)
@@ -262,6 +271,7 @@ func TestConsume_check_names_what_only_a_start_can_refuse(t *testing.T) {
 }
 
 func TestConsume_accepts_the_documented_config(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../../../docs/consume/sidecar.md")
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ func (endlessLine) Read(p []byte) (int, error) {
 }
 
 func TestConsume_fails_at_a_line_over_the_limit(t *testing.T) {
+	t.Parallel()
 	var out, errOut syncBuffer
 	env := newFake(t).env
 	env.Args = []string{"consume", "--stdio"}

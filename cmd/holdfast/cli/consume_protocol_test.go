@@ -8,6 +8,7 @@ import (
 )
 
 func TestConsume_refuses_a_program_of_another_protocol(t *testing.T) {
+	t.Parallel()
 	for firstLine, says := range map[string]string{
 		`{"queues":{"orders":{}}}`:              `needs "protocol":2`,
 		`{"protocol":1,"queues":{"orders":{}}}`: `needs "protocol":2`,
@@ -24,6 +25,7 @@ func TestConsume_refuses_a_program_of_another_protocol(t *testing.T) {
 }
 
 func TestConsume_masks_a_first_line_without_a_protocol(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.env.Stdin = strings.NewReader(`{"mask":"1","text":"dial amqp://app:hunter2@broker/"}` + "\n")
 	r := f.run("consume", "--stdio")
@@ -33,6 +35,7 @@ func TestConsume_masks_a_first_line_without_a_protocol(t *testing.T) {
 }
 
 func TestConsume_masks_each_text_of_a_report(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.env.Stdin = strings.NewReader(`{"mask":"1","headers":{"authorization":"opensesame42"},"data":{"bare":["sk9Qx7Lm2Vb8Zr4T","opensesame42"],` +
 		`"line":9007199254740993,"password":"hunter2","text":"no such card","url":"/charge?api_key=sk9Qx7Lm2Vb8Zr4T"}}` + "\n")

@@ -35,6 +35,7 @@ func newReportedServe(t *testing.T, status int64) *reportedServe {
 }
 
 func TestConsume_check_asks_serve(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		status          int64
 		required, fails bool
@@ -61,6 +62,7 @@ func TestConsume_check_asks_serve(t *testing.T) {
 
 // A package's start returns at the line "attached", and then the program answers its own probes.
 func TestConsume_is_not_ready_before_a_required_serve_has_answered(t *testing.T) {
+	t.Parallel()
 	serve := newReportedServe(t, http.StatusNotFound)
 	address := testenv.FreeAddress(t)
 	var out, errOut syncBuffer

@@ -43,6 +43,7 @@ func startEndpoint(t *testing.T, handler http.Handler) *httptest.Server {
 }
 
 func TestConsume_exec(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t)
 		f.send(3)
@@ -74,6 +75,7 @@ func TestConsume_exec_passes_on_no_credentials(t *testing.T) {
 }
 
 func TestConsume_http(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	calls := 0
 	s := startEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -93,6 +95,7 @@ func TestConsume_http(t *testing.T) {
 }
 
 func TestConsume_answers_requests(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t)
 		f.DeclareQueue("caller")
@@ -110,6 +113,7 @@ func TestConsume_answers_requests(t *testing.T) {
 }
 
 func TestConsume_parks_poison_without_the_default_brake(t *testing.T) {
+	t.Parallel()
 	service := startEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnprocessableEntity) }))
 	const worker = `echo '{"ready":true}'; while read -r line; do echo "$line" | sed 's/.*"id":"\([^"]*\)".*/{"id":"\1","verdict":"malformed"}/'; done`
 	for name, target := range map[string][]string{
@@ -133,6 +137,7 @@ func TestConsume_parks_poison_without_the_default_brake(t *testing.T) {
 
 // TestConsume_has_a_brake that keeps a queue out of parking without being asked to.
 func TestConsume_has_a_brake(t *testing.T) {
+	t.Parallel()
 	noSuchRoute := startEndpoint(t, http.NotFoundHandler())
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t)
@@ -149,6 +154,7 @@ func TestConsume_has_a_brake(t *testing.T) {
 }
 
 func TestConsume_of_a_queue_that_is_not_there(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0"), cmdutil.ExitUsage, "no such queue", "received 0")
 }
@@ -182,6 +188,7 @@ func (f *fake) start(signals chan os.Signal, exit func(int), args ...string) (er
 }
 
 func TestConsume_serves_its_health(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	signals := make(chan os.Signal, 1)
 	errOut, ended := f.start(signals, f.env.Exit, "consume", "--queue", "orders", "--exec", "exit 0", "--listen", "127.0.0.1:0")
@@ -226,6 +233,7 @@ func get(t *testing.T, url string, into any) int {
 }
 
 func TestConsume_ends_at_once_at_the_second_signal(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.send(1)
 	gate := httptest.NewUnstartedServer(nil)

@@ -14,6 +14,7 @@ import (
 
 // Not parallel: the names apply to the whole process.
 func TestLetter_in_a_wrapper_with_named_fields(t *testing.T) {
+	t.Parallel()
 	const fields = " --from orders.dlq --error-header body.why --origin-header body.from"
 	for _, verb := range []string{"replay orders", "edit orders #1 --set-header a=b"} {
 		f := newFake(t)
@@ -43,6 +44,7 @@ func (b twiceBoundBroker) Sift(ctx context.Context, queue string, o broker.SiftO
 }
 
 func TestLetter_whose_route_leads_to_two_queues(t *testing.T) {
+	t.Parallel()
 	f := withInvoice(t, map[string]any{"x-exception-message": "no rate", "x-original-exchange": "shop", "x-original-routingKey": "placed"})
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return twiceBoundBroker{f.Peer()}, nil }
 	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "--to-queue mail", "--to-queue orders")
@@ -52,18 +54,21 @@ func TestLetter_whose_route_leads_to_two_queues(t *testing.T) {
 }
 
 func TestLetter_with_unread_AMQP10_properties_is_refused(t *testing.T) {
+	t.Parallel()
 	f := withInvoice(t, map[string]any{"x-opt-reason": "no rate", "x-death": []any{}})
 	f.want(f.run("replay", "--from", "invoices.dlq", "--to-queue", "invoices", "--yes"), cmdutil.ExitIncomplete, "any subject")
 	f.wantDepth("invoices.dlq", 1)
 }
 
 func TestLetter_keeps_the_id_of_its_library_in_lists(t *testing.T) {
+	t.Parallel()
 	f := withInvoice(t, map[string]any{"task": "bill", "lang": "py", "id": "task-17"})
 	f.want(f.run("replay", "--from", "invoices.dlq", "--to-queue", "orders.dlq", "--retry-permitted"), cmdutil.ExitOK)
 	f.want(f.run("parked", "--from", "orders.dlq", "--messages"), cmdutil.ExitOK, "\ntask-17 ")
 }
 
 func TestLetter_whose_error_quotes_a_password(t *testing.T) {
+	t.Parallel()
 	const failure = "cannot connect to postgres://app:hunter2@db/shop"
 	f := withInvoice(t, map[string]any{"x-exception-message": failure})
 	f.want(f.run("export", "invoices.dlq", "--group", broker.Fingerprint(failure)), cmdutil.ExitOK, failure)
@@ -76,6 +81,7 @@ func TestLetter_whose_error_quotes_a_password(t *testing.T) {
 }
 
 func TestLetter_without_a_time_may_be_recent(t *testing.T) {
+	t.Parallel()
 	death := map[string]any{"queue": "invoices", "reason": "rejected", "count": int64(1), "time": time.Unix(1e9, 0)}
 	f := withInvoice(t, map[string]any{"x-death": []any{death}})
 	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "d ago; dead-lettered")

@@ -49,6 +49,7 @@ func (f *fake) hideCards() {
 }
 
 func TestLetter_has_its_binary_numbers_decoded(t *testing.T) {
+	t.Parallel()
 	f := fakeWithLetter(t, map[string]any{"x-original-offset": []byte("\x00\x00\x00\x00\x00\x00\x00<"), "digest": "\x00\x00\x00<"}, nil)
 	f.want(f.run("show", "--from", "dead", "#1"), cmdutil.ExitOK, "x-original-offset: 60", `digest: \x00`)
 	f.want(f.run("parked", "--from", "dead", "header.x-original-offset>=60"), cmdutil.ExitOK, "dead: 1 message\n")
@@ -56,6 +57,7 @@ func TestLetter_has_its_binary_numbers_decoded(t *testing.T) {
 }
 
 func TestLetter_in_Celerys_envelope_is_a_task(t *testing.T) {
+	t.Parallel()
 	f := fakeWithLetter(t, nil, celeryEnvelope(t))
 	f.want(f.run("parked", "--from", "dead", "type:shop.thumbnail header.retries=2"), cmdutil.ExitOK, "of type shop.thumbnail")
 	f.want(f.run("show", "--from", "dead", "#1"), cmdutil.ExitOK, "task-7", "library      Celery", "after 3 attempts", "retries: 2")
@@ -64,6 +66,7 @@ func TestLetter_in_Celerys_envelope_is_a_task(t *testing.T) {
 }
 
 func TestLetter_in_Celerys_envelope_keeps_its_group_id_and_gets_all_attempts(t *testing.T) {
+	t.Parallel()
 	m := &broker.Stored{DeadLettered: "maxReceiveCount", Message: &broker.Message{Origin: broker.Origin{Queue: "tasks"}}}
 	former := fingerprint.ID(triage.Failure(m))
 	m.Message.Body = celeryEnvelope(t)
@@ -79,6 +82,7 @@ func TestLetter_in_Celerys_envelope_keeps_its_group_id_and_gets_all_attempts(t *
 }
 
 func TestLetter_without_an_error_or_a_body_names_the_setting(t *testing.T) {
+	t.Parallel()
 	for setting, headers := range map[string]map[string]any{
 		"includeStackTrace(true)":                   {"x-exception-message": "Failed to convert Message content"},
 		"errors.deadletterqueue.copy.record.enable": {"__dlq.errors.topic": "orders", "__dlq.errors.message": "rejected"},
@@ -97,11 +101,13 @@ func TestLetter_without_an_error_or_a_body_names_the_setting(t *testing.T) {
 }
 
 func TestLetter_has_the_time_of_its_first_death(t *testing.T) {
+	t.Parallel()
 	f := fakeWithLetter(t, map[string]any{"x-death": []any{map[string]any{"queue": "orders", "reason": "rejected", "count": int64(12), "time": now}}}, nil)
 	f.want(f.run("peek", "--from", "dead"), cmdutil.ExitOK, "12 times, first ")
 }
 
 func TestParked_prints_only_groups_with_a_masked_example(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.hideCards()
 	for i := range 2 {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestEveryDurationFlagTakesDays(t *testing.T) {
+	t.Parallel()
 	count := 0
 	eachDurationFlag(newRootWithDurations(cmdutil.SystemEnv()), func(f *pflag.Flag) {
 		count++

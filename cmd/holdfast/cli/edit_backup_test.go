@@ -30,6 +30,7 @@ var editsOnTheBroker = []string{
 }
 
 func TestAnEditWithoutAStoreSavesTheOriginals(t *testing.T) {
+	t.Parallel()
 	for _, line := range editsOnTheBroker {
 		f := newFake(t)
 		f.parkPayment("a")
@@ -52,6 +53,7 @@ func TestAnEditWithoutAStoreSavesTheOriginals(t *testing.T) {
 }
 
 func TestOnlyAnEditNeedsRoomForItsOriginals(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkPayment("a")
 	f.env.StateFolder = filepath.Join(f.env.StateFolder, "file")
@@ -67,6 +69,7 @@ func TestOnlyAnEditNeedsRoomForItsOriginals(t *testing.T) {
 }
 
 func TestAnEditSavesNoSensitiveMessage(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "invitation", func(c *broker.Capture, m *broker.Message) {
 		m.Body = []byte(`{"cents":1}`)

@@ -15,6 +15,7 @@ import (
 )
 
 func TestEdit(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	path := filepath.Join(t.TempDir(), "body")
@@ -41,6 +42,7 @@ func TestEdit(t *testing.T) {
 
 // TestEmptyInput_replaces_nothing: in "jq … | holdfast edit --body -", a jq that fails leaves an empty pipe.
 func TestEmptyInput_replaces_nothing(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("caller")
 	f.park("orders.parked", "request-1", func(_ *broker.Capture, m *broker.Message) { m.ReplyTo = "caller" })
@@ -56,6 +58,7 @@ func TestEmptyInput_replaces_nothing(t *testing.T) {
 }
 
 func TestEdit_dry_run_in_JSON(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	r := f.run("edit", "orders", "#1", "--set-header=new=1", "--dry-run", "--output=json")
@@ -67,12 +70,14 @@ func TestEdit_dry_run_in_JSON(t *testing.T) {
 }
 
 func TestEdit_shows_a_change_of_white_space(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.want(f.runWith(`{"id": "capture-01"}`, "edit", "orders", "#1", "--body=-", "--dry-run"), cmdutil.ExitOK, "only white space")
 }
 
 func TestEdit_keeps_the_type_of_a_header(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) {
 		m.Headers = map[string]any{"n": int32(1), "at": now, "raw": []byte("a"), "table": map[string]any{"a": "b"}, "empty": ""}
@@ -141,6 +146,7 @@ func TestEdit_keeps_what_an_editor_has_saved(t *testing.T) {
 
 // TestEdit_leaves_the_interrupt_key_to_the_editor: the terminal sends it to both, and emacs uses it.
 func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.parkMany(1)
 	dir := t.TempDir()
@@ -166,6 +172,7 @@ func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
 }
 
 func TestEdit_and_dry_runs_warn_as_a_replay_does(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "nobody consumes orders")
@@ -174,6 +181,7 @@ func TestEdit_and_dry_runs_warn_as_a_replay_does(t *testing.T) {
 }
 
 func TestEdit_refuses_to_change_a_property(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) {
 		m.ContentType, m.Type, m.Headers = "text/plain", "order", map[string]any{"Type": "own"}

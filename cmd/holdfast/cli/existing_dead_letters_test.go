@@ -16,6 +16,7 @@ func (f *fake) addBareDeadLetter(headers map[string]any) {
 }
 
 func TestReplay_warns_that_letters_of_a_shared_queue_may_be_another_services(t *testing.T) {
+	t.Parallel()
 	const warning = "also gets the dead letters of shipping"
 	replay := strings.Fields("replay --from orders.dlq --to-queue orders")
 	f := newFake(t)
@@ -31,12 +32,14 @@ func TestReplay_warns_that_letters_of_a_shared_queue_may_be_another_services(t *
 }
 
 func TestShow_hides_credential_headers_without_a_configuration(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.addBareDeadLetter(map[string]any{"Authorization": "Bearer secret", "tenant": "acme"})
 	f.want(f.run("show", "orders.dlq", "m"), cmdutil.ExitOK, "Authorization: (hidden)", "tenant: acme")
 }
 
 func TestExport_explains_a_group_that_matches_nothing(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.addBareDeadLetter(map[string]any{"Why": "no address"})
 	f.want(f.run("export", "orders.dlq", "--group", "083aa90d5556"), cmdutil.ExitOK, "--error-header")

@@ -19,6 +19,7 @@ func (b hiddenMessageBroker) Depth(ctx context.Context, queue string) (broker.De
 }
 
 func TestExport_to_stdout_says_that_it_missed_messages(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return hiddenMessageBroker{f.Peer()}, nil }

@@ -36,6 +36,7 @@ func TestFilter_verbs_work_on_stored_messages(t *testing.T) {
 }
 
 func TestFilter_verbs_work_without_a_store(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, tenant := range []string{"acme", "globex", "initech"} {
 		f.park("orders.parked", "of-"+tenant, func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = tenant })
@@ -47,6 +48,7 @@ func TestFilter_verbs_work_without_a_store(t *testing.T) {
 }
 
 func TestFilter_by_age_says_that_messages_have_no_time(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.Bind(membroker.Exchange, "dead", "orders.dlq")
 	m := &broker.Message{Headers: map[string]any{"x-exception-message": "bank down"}}

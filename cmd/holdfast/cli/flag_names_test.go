@@ -17,6 +17,7 @@ import (
 var goFieldName = regexp.MustCompile(`(Config|Policy|Subscription|Options)\.[A-Z]|: ([A-Z][a-z]+)+(\[\d+\])? must`)
 
 func TestErrorsNameFlags(t *testing.T) {
+	t.Parallel()
 	const consume = "consume --queue orders --exec x "
 	for line, want := range map[string]string{
 		consume + "--backoff 1s,1us":   "entry 2 of --backoff must",
@@ -46,6 +47,7 @@ func TestErrorsNameFlags(t *testing.T) {
 
 // TestNoLibraryErrorKeepsAGoField sweeps the source, so it also covers errors that need a server.
 func TestNoLibraryErrorKeepsAGoField(t *testing.T) {
+	t.Parallel()
 	seen := 0
 	for _, dir := range []string{".", "internal/consumer/engine", "internal/producer", "brake", "broker/*", "store/*", "outbox", "failures", "triage", "internal/embedded", "cmd/holdfast/app"} {
 		files, _ := filepath.Glob("../../../" + dir + "/*.go")

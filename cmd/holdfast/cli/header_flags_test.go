@@ -26,6 +26,7 @@ func withInvoice(t *testing.T, headers map[string]any) *fake {
 
 // Not parallel: the names apply to the whole process.
 func TestOwnHeaders(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "serve.yaml")
 	if err := os.WriteFile(file, []byte("headers: {error: [own-why], origin: [own-queue], counter: [own-tries]}"), 0o600); err != nil {
 		t.Fatal(err)

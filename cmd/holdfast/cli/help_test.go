@@ -74,6 +74,7 @@ func TestHelp_examples_are_valid_command_lines(t *testing.T) {
 }
 
 func TestHelp_begins_with_the_common_flags(t *testing.T) {
+	t.Parallel()
 	help := newFake(t).run("replay", "--help").out
 	if !regexp.MustCompile(`(?s)Examples:.*\nCommon flags:\n +--dry-run.*\nDetails:\n.*starts afresh.*\nSelect:\n +--id.*\nOther libraries:.*\nGlobal flags:\n  -o, --output`).MatchString(help) {
 		t.Error(help)
@@ -81,6 +82,7 @@ func TestHelp_begins_with_the_common_flags(t *testing.T) {
 }
 
 func TestHelp_with_many_flags_opens_briefly_and_picks_a_few(t *testing.T) {
+	t.Parallel()
 	const manyFlags, mostCommon, mostOpening = 18, 8, 320 // five flags are global
 	f := newFake(t)
 	listedFlag := regexp.MustCompile(`(?m)^  (    |-., )--`)
@@ -101,6 +103,7 @@ func TestHelp_with_many_flags_opens_briefly_and_picks_a_few(t *testing.T) {
 }
 
 func TestFlags_work_by_their_short_and_their_long_names(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("--version"), cmdutil.ExitOK, f.run("version").out)
 	f.parkMany(2)

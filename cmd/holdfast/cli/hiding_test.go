@@ -67,6 +67,7 @@ func TestJSON_of_a_whole_message_warns_of_its_credentials(t *testing.T) {
 
 // It is not parallel, because the registries are those of the process.
 func TestConfiguration_gives_each_broker_its_registry(t *testing.T) {
+	t.Parallel()
 	o := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db"))
 	registries := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		field := strings.Split(r.URL.Path, "/")[1]

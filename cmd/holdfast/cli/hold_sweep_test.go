@@ -63,6 +63,7 @@ func newSweptFake(t *testing.T, s sweep) *fake {
 }
 
 func TestHeld_messages_are_found_whenever_a_sweep_comes(t *testing.T) {
+	t.Parallel()
 	for at := 1; at <= 6; at++ {
 		once := func(n int) bool { return n == at }
 		for name, s := range map[string]sweep{"count": {duringCount: once}, "scan": {duringScan: once}} {
@@ -109,6 +110,7 @@ func (busyConsumerBroker) Totals(context.Context, string) (optional.Totals, erro
 }
 
 func TestSummary_counts_the_messages_that_consumers_have(t *testing.T) {
+	t.Parallel()
 	byAPI, byDriver := newFake(t), newFake(t)
 	byAPI.waiting = append(byAPI.waiting, queues.FailureQueue{Name: "orders", Messages: 2, Unacked: 2, Counted: true})
 	byDriver.env.Open = func(context.Context, app.Config) (app.Broker, error) { return busyConsumerBroker{byDriver.Peer()}, nil }
@@ -121,6 +123,7 @@ func TestSummary_counts_the_messages_that_consumers_have(t *testing.T) {
 }
 
 func TestDiscard_keeps_its_limit_and_knows_the_id_of_a_held_message(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("down")
 	f.want(f.run("discard", "orders", "--limit", "1", "--dry-run"), cmdutil.ExitOK, "discard --limit 1 --from orders.hold orders")
@@ -128,6 +131,7 @@ func TestDiscard_keeps_its_limit_and_knows_the_id_of_a_held_message(t *testing.T
 }
 
 func TestReplay_of_held_messages_alone_reports_no_empty_result(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("no such customer")
 	if r := f.run("replay", "orders", "--filter", "error:database", "--dry-run"); strings.Contains(r.errOut, "matches none") {

@@ -13,6 +13,7 @@ import (
 )
 
 func TestImport(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(3)
 	path := filepath.Join(t.TempDir(), "orders.jsonl")
@@ -36,6 +37,7 @@ func TestImport(t *testing.T) {
 }
 
 func TestImport_asks_before_browsing_with_side_effects(t *testing.T) {
+	t.Parallel()
 	f, looks := newFakeWithSharedDLQ(t), 0
 	f.parkMany(1)
 	dead, own := filepath.Join(t.TempDir(), "dead.jsonl"), filepath.Join(t.TempDir(), "own.jsonl")
@@ -53,6 +55,7 @@ func TestImport_asks_before_browsing_with_side_effects(t *testing.T) {
 }
 
 func TestImport_asks_for_each_queue(t *testing.T) {
+	t.Parallel()
 	f := newFakeWithSharedDLQ(t)
 	f.DeclareQueue("other.dlq")
 	f.park("other.dlq", "other", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "a" })
@@ -79,6 +82,7 @@ func TestImport_asks_for_each_queue(t *testing.T) {
 
 // As in: holdfast import <(zcat orders.jsonl.gz).
 func TestImport_reads_a_pipe(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	out, in, err := os.Pipe()

@@ -30,6 +30,7 @@ func TestInput_unknown_operators_select_nothing(t *testing.T) {
 }
 
 func TestInput_conditions_have_no_operators(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "marked", func(_ *broker.Capture, m *broker.Message) {
 		m.Body = []byte("\ufeff" + `{"qty":-1,"ok!":"!a","ref":"<1@b>","sum":"YQ=="}`)
@@ -124,6 +125,7 @@ func TestInput_serve_names_the_rules_that_it_drops(t *testing.T) {
 }
 
 func TestInput_a_wrong_flag_is_not_echoed(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, flag := range []string{"-pHunter2", "-password=Hunter2", "---password=Hunter2", "--password Hunter2", "--password:Hunter2"} {
 		r := f.run("parked", flag)

@@ -8,6 +8,7 @@ import (
 )
 
 func TestAMisspeltQueue_gets_a_suggestion(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.DeclareQueue("orders2")

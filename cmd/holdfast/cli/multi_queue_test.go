@@ -36,6 +36,7 @@ func newFakeWithSharedDLQ(t *testing.T) *fake {
 }
 
 func TestReplay_needs_no_more_scans_for_more_sources(t *testing.T) {
+	t.Parallel()
 	f, looks := newFakeWithSharedDLQ(t), 0
 	f.park("orders.dlq", "orphan", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "absent" })
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -51,6 +52,7 @@ func TestReplay_needs_no_more_scans_for_more_sources(t *testing.T) {
 }
 
 func TestSeveralSourcesInOneQueue(t *testing.T) {
+	t.Parallel()
 	f := newFakeWithSharedDLQ(t)
 	file := filepath.Join(t.TempDir(), "dead.jsonl")
 	f.want(f.run("parked", "a", "c", "a", "--from", "orders.dlq"), cmdutil.ExitOK, "4 messages", "2 belong to other queues")
@@ -61,6 +63,7 @@ func TestSeveralSourcesInOneQueue(t *testing.T) {
 }
 
 func TestReplay_counts_a_failed_copy_towards_the_limit_of_all_queues(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.DeclareQueue("bills")
@@ -72,6 +75,7 @@ func TestReplay_counts_a_failed_copy_towards_the_limit_of_all_queues(t *testing.
 }
 
 func TestShared_without_a_name_leaves_other_queues_alone(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	const text = "no rate"
 	for _, at := range []string{"holdfast.parked", "orders.parked", "orders.dlq"} {
@@ -127,6 +131,7 @@ func TestStrayOperand_changes_nothing(t *testing.T) {
 }
 
 func TestStrayOperand_stops_a_discard_when_its_lookup_is_denied(t *testing.T) {
+	t.Parallel()
 	f := newFakeWithSharedDLQ(t)
 	f.parkMany(2)
 	permitted := "orders.parked"

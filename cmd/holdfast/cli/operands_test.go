@@ -24,6 +24,7 @@ func TestAQueueThatIsNamedLikeAFilterStaysAQueue(t *testing.T) {
 }
 
 func TestTheRouteWinsOverAnEmptyQueueWithTheUsualName(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, queue := range []string{"pay", "pay.dlq", "graveyard"} {
 		f.DeclareQueue(queue)
@@ -35,6 +36,7 @@ func TestTheRouteWinsOverAnEmptyQueueWithTheUsualName(t *testing.T) {
 }
 
 func TestImportReadsTimesThatAnotherToolHasRewritten(t *testing.T) {
+	t.Parallel()
 	f, other, path := newFake(t), newFake(t), filepath.Join(t.TempDir(), "export.jsonl")
 	f.parkMany(1)
 	spaced := regexp.MustCompile(`(_at":"[\d-]+)T`).ReplaceAllString(f.run("export", "orders").out, "$1 ")

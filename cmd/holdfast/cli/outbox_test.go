@@ -76,6 +76,7 @@ func addRows(t *testing.T, db *sql.DB, destination, key string, n int) {
 }
 
 func TestOutboxMove(t *testing.T) {
+	t.Parallel()
 	f, _ := newFakeWithDatabase(t)
 	for line, want := range map[string]string{
 		"outbox move --kind Kafka":                           "which destination?",
@@ -91,6 +92,7 @@ func TestOutboxMove(t *testing.T) {
 }
 
 func TestStoreUsage(t *testing.T) {
+	t.Parallel()
 	f, _ := newFakeWithDatabase(t)
 	for line, want := range map[string]string{
 		"outbox list --state lost":              "pending, publishing, published, failed or all",
@@ -123,6 +125,7 @@ func TestStoreUsage(t *testing.T) {
 }
 
 func TestMigrate(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	f.want(f.run("migrate"), cmdutil.ExitOK)
 	f.want(f.run("migrate", "--check"), cmdutil.ExitOK)
@@ -142,6 +145,7 @@ func TestMigrate(t *testing.T) {
 }
 
 func TestOutbox(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	f.want(f.run("outbox", "status"), cmdutil.ExitOK, "the outbox is empty", "no relay")
 	f.Bind("shop", "order.placed", "orders")
@@ -179,6 +183,7 @@ func TestOutbox(t *testing.T) {
 }
 
 func TestOutbox_says_where_rows_wait(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	f.Bind("shop", "order.placed", "orders")
 	addRows(t, db, "shop", "nobody.listens", 3)
@@ -188,6 +193,7 @@ func TestOutbox_says_where_rows_wait(t *testing.T) {
 }
 
 func TestSetAside(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	f.want(f.run("setaside"), cmdutil.ExitOK, "nothing is set aside")
 	for i := range 3 {
@@ -233,6 +239,7 @@ func putAside(t *testing.T, db *sql.DB, id, body string) {
 }
 
 func TestSetAside_keeps_different_messages_with_one_id(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	for _, body := range []string{"paid", "shipped", "paid"} {
 		putAside(t, db, "17", body)
@@ -256,6 +263,7 @@ func (meanwhile delayedConfirmation) Read(p []byte) (int, error) {
 }
 
 func TestOutbox_changes_the_rows_that_it_asked_about(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	set := func(change string) {
 		if _, err := db.Exec("UPDATE holdfast_outbox SET " + change); err != nil {
@@ -284,6 +292,7 @@ func failStrictly(t *testing.T, flags ...string) *fake {
 }
 
 func TestTheDefaultExchangeCanBeStrict(t *testing.T) {
+	t.Parallel()
 	f := failStrictly(t)
 	f.want(f.run("outbox", "status"), cmdutil.ExitOK, "the default exchange: the rows behind 1 row")
 	f = failStrictly(t, "--overtake", "")
@@ -291,6 +300,7 @@ func TestTheDefaultExchangeCanBeStrict(t *testing.T) {
 }
 
 func TestReleaseTakesTheRowsThatItCounts(t *testing.T) {
+	t.Parallel()
 	f := failStrictly(t)
 	f.want(f.run("outbox", "release", rowID+"9"), cmdutil.ExitIncomplete, "1 of the ids")
 	f.want(f.run("outbox", "release", "--all", "--dry-run"), cmdutil.ExitOK, rowID+"1", "would release 1 row")
@@ -298,6 +308,7 @@ func TestReleaseTakesTheRowsThatItCounts(t *testing.T) {
 }
 
 func TestOutbox_archives_the_whole_message(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "shop", "order.placed", 1)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET state = 'published', published_at = 1,
@@ -320,6 +331,7 @@ func TestOutbox_archives_the_whole_message(t *testing.T) {
 
 // A producer in another language may write its UUIDs in upper case. The relay publishes such rows.
 func TestOutbox_rearms_a_row_with_any_id(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "shop", "order.placed", 1)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET state = 'failed', id = 'A' || upper(substr(id, 2))`); err != nil {
@@ -329,6 +341,7 @@ func TestOutbox_rearms_a_row_with_any_id(t *testing.T) {
 }
 
 func TestOutbox_archives_a_row_that_expires_after_the_year_9999(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "shop", "order.placed", 1)
 	never := time.Date(10000, time.January, 1, 0, 0, 0, 0, time.UTC)
@@ -341,6 +354,7 @@ func TestOutbox_archives_a_row_that_expires_after_the_year_9999(t *testing.T) {
 
 // The help of drop names this as the way to keep a copy.
 func TestSetAside_shows_the_correlation_id_in_JSON(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "m-1", "pay")
 	var id string
@@ -351,6 +365,7 @@ func TestSetAside_shows_the_correlation_id_in_JSON(t *testing.T) {
 }
 
 func TestOutboxRepublish_takes_rows_without_a_type(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	f.Bind("shop", "order.paid", "orders")
 	inTransaction(t, db, func(tx *sqlite.Tx) error {

@@ -16,6 +16,7 @@ import (
 )
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {
+	t.Parallel()
 	f := newFakeWithSharedDLQ(t)
 	f.park("b", "of unknown size")
 	f.setRules("b", queues.Rules{MaxLength: new(int64(1000)), MaxBytes: new(int64(5000))})
@@ -28,6 +29,7 @@ func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T
 }
 
 func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	f.DeclareQueue("roomy")
 	putAside(t, db, "1", "paid")
@@ -42,6 +44,7 @@ func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
 }
 
 func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	f.DeclareQueue("orders.hold")
@@ -69,6 +72,7 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 }
 
 func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "1", "paid")
 	f.env.RabbitMQRules = app.RabbitMQRules
@@ -92,6 +96,7 @@ func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) 
 }
 
 func TestAReplayAsksIfTheManagementAPIIsSilent(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	silent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
@@ -114,6 +119,7 @@ func TestAReplayAsksIfTheManagementAPIIsSilent(t *testing.T) {
 }
 
 func TestSetAside_does_not_blame_the_management_API_for_a_missing_queue(t *testing.T) {
+	t.Parallel()
 	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "1", "paid")
 	f.env.RabbitMQRules = app.RabbitMQRules

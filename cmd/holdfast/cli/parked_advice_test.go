@@ -34,6 +34,7 @@ func (f *fake) runSuggested(r result, purpose string) result {
 }
 
 func TestParked_suggests_a_replay_with_just_the_options_that_it_needs(t *testing.T) {
+	t.Parallel()
 	malformed := func(c *broker.Capture, _ *broker.Message) { c.Reason = broker.ReasonMalformed }
 	for name, c := range map[string]struct {
 		stage func(*fake)
@@ -63,6 +64,7 @@ func TestParked_suggests_a_replay_with_just_the_options_that_it_needs(t *testing
 }
 
 func TestParked_without_a_name_finds_the_queue_of_letters_without_an_origin(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.addBareDeadLetter(nil)
 	f.want(f.run(without(f.suggested(f.run("parked"), "once fixed"), "--dry-run")...), cmdutil.ExitOK)
@@ -70,6 +72,7 @@ func TestParked_without_a_name_finds_the_queue_of_letters_without_an_origin(t *t
 }
 
 func TestParked_asks_for_the_queue_of_such_letters_if_their_place_is_shared(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.addBareDeadLetter(nil)
 	f.waiting[1].Sources = []string{"orders", "shipping"}
@@ -81,6 +84,7 @@ func TestParked_asks_for_the_queue_of_such_letters_if_their_place_is_shared(t *t
 }
 
 func TestParked_names_an_archive_because_a_replay_leaves_it(t *testing.T) {
+	t.Parallel()
 	const archive = "orders.archive"
 	f := newFake(t)
 	f.DeclareQueue(archive)
@@ -96,6 +100,7 @@ func TestParked_names_an_archive_because_a_replay_leaves_it(t *testing.T) {
 }
 
 func TestParked_suggests_no_replay_of_the_healthy_records_that_park_has_passed(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	byHand := func(id, text string) {
 		f.park("orders.parked", id, func(c *broker.Capture, _ *broker.Message) {
@@ -118,6 +123,7 @@ func TestParked_suggests_no_replay_of_the_healthy_records_that_park_has_passed(t
 }
 
 func TestParked_prints_the_commands_for_a_long_retry(t *testing.T) {
+	t.Parallel()
 	const long, short = "holdfast.retry.3600000-keyed.orders", "holdfast.retry.10000.orders"
 	f := newFake(t)
 	for i, name := range []string{long, short} {
@@ -136,6 +142,7 @@ func TestParked_prints_the_commands_for_a_long_retry(t *testing.T) {
 }
 
 func TestParked_uses_the_message_id_of_the_log_unless_another_message_may_have_it(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.want(f.run("parked", "orders", "--messages"), cmdutil.ExitOK, "\nm-capture-01  parked ", "holdfast show orders m-capture-01\n")
@@ -148,12 +155,14 @@ func TestParked_uses_the_message_id_of_the_log_unless_another_message_may_have_i
 }
 
 func TestParked_drops_empty_columns(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "capture-01", func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = "" })
 	f.want(f.run("parked", "orders", "--messages"), cmdutil.ExitOK, "\nID            STATE   ATTEMPT  AGE  ERROR\n")
 }
 
 func TestShow_starts_with_the_error_and_the_body_and_tells_each_fact_once(t *testing.T) {
+	t.Parallel()
 	const trace = "Traceback (most recent call last):\n  File \"tax.py\", line 17, in with_tax\nTaxError: no rate for order 7"
 	f := newFake(t)
 	f.park("orders.parked", "capture-01", func(c *broker.Capture, _ *broker.Message) {

@@ -26,6 +26,7 @@ func (f *fake) holdOutage(parkedError string) {
 }
 
 func TestParked_has_one_block_for_held_and_parked_messages(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("the database is down")
 	listed := f.run("parked", "orders", "--no-store")
@@ -48,6 +49,7 @@ once fixed:  holdfast replay --no-store orders
 }
 
 func TestParked_keeps_held_messages_with_another_error_apart(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("no such customer")
 	listed := f.run("parked", "orders")
@@ -60,6 +62,7 @@ func TestParked_keeps_held_messages_with_another_error_apart(t *testing.T) {
 }
 
 func TestParked_counts_a_postponed_message_as_retrying(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.park("orders.hold", "postponed", func(c *broker.Capture, _ *broker.Message) {
@@ -78,6 +81,7 @@ func TestParked_counts_a_postponed_message_as_retrying(t *testing.T) {
 }
 
 func TestParked_counts_held_messages_that_it_has_not_read(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("the database is down")
 	f.want(f.run("parked", "orders", "--limit", "2"), cmdutil.ExitOK, " 6 failed", "3  the database is down", "3 more were not looked at", "holdfast replay --group ")
@@ -98,6 +102,7 @@ func (b hiddenHoldBroker) Depth(ctx context.Context, queue string) (broker.Depth
 }
 
 func TestParked_gives_no_all_clear_if_held_messages_cannot_be_counted(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.waiting = slices.Delete(f.waiting, 2, 3)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return hiddenHoldBroker{f.Peer()}, nil }
@@ -113,6 +118,7 @@ func TestParked_gives_no_all_clear_if_held_messages_cannot_be_counted(t *testing
 }
 
 func TestParked_names_a_backlog_in_which_nothing_has_failed(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.publishWork("orders")
 	r := f.run("parked", "orders", "--no-store")

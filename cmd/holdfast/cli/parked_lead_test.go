@@ -99,6 +99,7 @@ func TestLead_in_the_store(t *testing.T) {
 }
 
 func TestParked_says_where_dead_letters_with_an_id_in_their_queue_come_from(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for i, queue := range []string{"jobs-0b9f6c1e-5d0a-4c57-9d3e-7a1b2c3d4e5f", "jobs-7e2d4a90-13bc-4f68-8a45-c0ffee123456"} {
 		f.park("holdfast.parked", fmt.Sprint("capture-", i), func(c *broker.Capture, _ *broker.Message) {

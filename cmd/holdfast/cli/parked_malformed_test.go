@@ -10,6 +10,7 @@ import (
 )
 
 func TestParked_suggests_one_replay_only_if_all_groups_are_malformed(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for i, failure := range []string{"HTTP 422: unknown schema", "HTTP 400"} {
 		f.park("orders.parked", fmt.Sprint("malformed-", i), func(c *broker.Capture, _ *broker.Message) {

@@ -30,6 +30,7 @@ func (b namespacedBroker) FindParkedQueues(context.Context, string) (optional.Pa
 }
 
 func TestParked_speaks_of_namespaces_only_with_a_reason(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.env.Getenv = func(name string) string { return map[string]string{"HOLDFAST_BROKER": "nats://h"}[name] }
 	runOn := func(b namespacedBroker, queue string) result {
@@ -46,6 +47,7 @@ func TestParked_speaks_of_namespaces_only_with_a_reason(t *testing.T) {
 }
 
 func TestParked_speaks_of_no_hold_of_a_missing_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	r := f.run("parked", "gone", "orders")
@@ -68,6 +70,7 @@ func (b retryingBroker) Depth(ctx context.Context, queue string) (broker.Depth, 
 }
 
 func TestReplay_warns_when_messages_enter_a_delay_queue(t *testing.T) {
+	t.Parallel()
 	const warning = "entered the delay queue orders.retry.10s"
 	replay := func(retries bool) (*fake, result) {
 		f := newFake(t)

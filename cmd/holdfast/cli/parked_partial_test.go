@@ -8,6 +8,7 @@ import (
 )
 
 func TestParked_says_at_least_beside_each_count_of_a_partial_read(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("no such customer")
 	listed := f.run("parked", "orders", "--limit", "3")

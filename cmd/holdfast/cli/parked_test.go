@@ -45,12 +45,14 @@ func (f *fake) parkIncident() (vat, refused string) {
 
 // TestParked_does_not_show_imported_messages_as_held: it does not come back by itself.
 func TestParked_does_not_show_imported_messages_as_held(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.dlq", "imported", func(c *broker.Capture, _ *broker.Message) { c.Reason, c.Attempt = "", 1 })
 	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, "orders; 1h ago; failed\n", "once fixed:  holdfast replay --from orders.dlq orders\n")
 }
 
 func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("parked"), cmdutil.ExitOK, "nothing is parked in 4 queues")
 	vat, refused := f.parkIncident()
@@ -71,6 +73,7 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 }
 
 func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkIncident()
 	for i := range f.waiting {
@@ -85,6 +88,7 @@ func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
 
 // TestAQueueThatMayBeCountedAndNotRead is one of another team, on RabbitMQ 3: it does not keep people from their own.
 func TestAQueueThatMayBeCountedAndNotRead(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	vat, refused := f.parkIncident()
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -135,6 +139,7 @@ func (b sideEffectBroker) Depth(ctx context.Context, queue string) (broker.Depth
 }
 
 func TestParked_needs_consent_for_side_effects(t *testing.T) {
+	t.Parallel()
 	for why, depth := range map[string]broker.Depth{
 		"somebody consumes it": {Consumers: 1},
 		"a look is counted":    {Charge: "a look is counted"},
@@ -156,6 +161,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 }
 
 func TestParked_asks_in_a_terminal_before_a_look_that_counts(t *testing.T) {
+	t.Parallel()
 	const question = "Read 2 messages anyway"
 	run := func(depth broker.Depth, answer string, args ...string) (*fake, result) {
 		f := newFake(t).terminal()
@@ -179,6 +185,7 @@ func TestParked_asks_in_a_terminal_before_a_look_that_counts(t *testing.T) {
 
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
 func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.dlq", "dead-1")
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -189,6 +196,7 @@ func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T
 
 // TestParked_while_somebody_replays slowly: the depth leaves out unacknowledged messages.
 func TestParked_while_somebody_replays(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.waiting[3].Messages, f.waiting[3].Unacked = 43, 40
 	all := []string{"40 failed", "not looked at: orders.parked (40 messages)", "had them unacknowledged"}
@@ -206,6 +214,7 @@ func TestParked_while_somebody_replays(t *testing.T) {
 }
 
 func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
+	t.Parallel()
 	const warning = "somebody else has unacknowledged messages of orders.parked"
 	consumed, taken := newFake(t), newFake(t)
 	consumed.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -233,6 +242,7 @@ func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
 }
 
 func TestParked_does_not_call_empty_what_it_may_not_see(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -244,6 +254,7 @@ func TestParked_does_not_call_empty_what_it_may_not_see(t *testing.T) {
 }
 
 func TestParked_without_a_management_API(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.env.ListRabbitMQ = func(context.Context, app.Broker, string, string, string) ([]queues.FailureQueue, error) {
 		return nil, fmt.Errorf("%w: no answer", broker.ErrUnreachable)
@@ -257,6 +268,7 @@ func TestParked_without_a_management_API(t *testing.T) {
 }
 
 func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	vat, refused := f.parkIncident()
 	f.want(f.run("replay", "--group", vat, "--dry-run"), cmdutil.ExitOK, "would replay 9 of 9")
@@ -281,6 +293,7 @@ func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
 
 // TestReplay_of_messages_with_an_unknown_origin follows the advice that is given.
 func TestReplay_of_messages_with_an_unknown_origin(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.Bind(membroker.Exchange, "orders.dlq", "orders.dlq")
 	if err := f.Publish(t.Context(), broker.Target{Exchange: membroker.Exchange, Key: "orders.dlq"}, &broker.Message{ID: "m"}); err != nil {
@@ -298,6 +311,7 @@ func TestReplay_of_messages_with_an_unknown_origin(t *testing.T) {
 }
 
 func TestSeveralQueuesAtOnce(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkIncident()
 	f.want(f.run("replay", "orders", "bills", "--limit", "9"), cmdutil.ExitOK, `8 to queue "orders"`, `1 to queue "bills"`, "replayed 9,")
@@ -309,6 +323,7 @@ func TestSeveralQueuesAtOnce(t *testing.T) {
 
 // TestParked_lists_the_whole_shared_queue says how to go on in the shared queue. The doctor names it so.
 func TestParked_lists_the_whole_shared_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01")
 	r := f.run("parked", "holdfast")
@@ -320,6 +335,7 @@ func TestParked_lists_the_whole_shared_queue(t *testing.T) {
 // TestSuggestedCommandsWork has a shell read what is printed, for queues with names that a
 // shell or the command line would take for something else.
 func TestSuggestedCommandsWork(t *testing.T) {
+	t.Parallel()
 	for _, q := range []string{"or ders", "-x", "--yes", "$(reboot)", "it's", "a;b", "Aufträge", "#1", "a\nb"} {
 		for _, args := range [][]string{{"parked", "--", q}, {"parked", "--from", q + ".parked"}} {
 			f := newFake(t)
@@ -337,12 +353,14 @@ func TestSuggestedCommandsWork(t *testing.T) {
 }
 
 func TestParked_says_in_which_namespace_nothing_waits(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("parked", "orders", "--broker", "nats://h"), cmdutil.ExitOK, "no failed messages", "only the namespace holdfast", "--namespace")
 }
 
 // The doctor suggests "parked shop" for the queue that the namespace shop shares.
 func TestParked_suggests_a_replay_that_finds_the_shared_queue_of_another_namespace(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("shop.parked")
 	f.park("shop.parked", "capture-01")
@@ -350,6 +368,7 @@ func TestParked_suggests_a_replay_that_finds_the_shared_queue_of_another_namespa
 }
 
 func TestParked_suggests_a_show_that_finds_the_shared_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01")
 	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders m-capture-01\n")

@@ -10,6 +10,7 @@ import (
 )
 
 func TestPeek_has_columns_that_tell_messages_apart(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for i, currency := range []string{"SEK", `\u001b[2J`} {
 		f.park("orders.parked", fmt.Sprint("capture-", i), func(_ *broker.Capture, m *broker.Message) {

@@ -88,6 +88,7 @@ func TestWait_for_a_plan_warns_of_a_delay_queue_before_the_result(t *testing.T) 
 }
 
 func TestWait_by_default_outlasts_the_delay_queues(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	for _, delay := range []time.Duration{10 * time.Second, time.Minute, 5 * time.Minute} {

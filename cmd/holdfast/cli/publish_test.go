@@ -9,6 +9,7 @@ import (
 )
 
 func TestPublish_sends_stdin_byte_for_byte(t *testing.T) {
+	t.Parallel()
 	const body = "\xff\xfe\x00\r\n"
 	f := newFake(t)
 	r := f.runWith(body, "publish", "--queue", "new", "--declare", "--type", "paid", "--output", "json")
@@ -20,6 +21,7 @@ func TestPublish_sends_stdin_byte_for_byte(t *testing.T) {
 }
 
 func TestPublishAndDeclare_name_mistakes(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"publish --body x":                                          "either --queue or --exchange",
 		"publish --queue orders":                                    "the message is empty",
@@ -38,6 +40,7 @@ func TestPublishAndDeclare_name_mistakes(t *testing.T) {
 }
 
 func TestPublish_to_a_new_queue_warns_of_no_other_client(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	url := "embedded:" + t.TempDir()
 	f.env.Getenv = func(name string) string { return map[string]string{"HOLDFAST_BROKER": url}[name] }

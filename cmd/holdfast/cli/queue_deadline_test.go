@@ -27,6 +27,7 @@ func (b slowToCount) Depth(ctx context.Context, queue string) (broker.Depth, err
 }
 
 func TestQueue_does_not_wait_for_a_broker_that_is_frozen_or_slow(t *testing.T) {
+	t.Parallel()
 	defer cmdutil.CatchSIGPIPE()() // the handling of signals cannot start inside synctest
 	for name, c := range map[string]struct {
 		delay time.Duration

@@ -11,6 +11,7 @@ import (
 )
 
 func TestOnlyACommandThatSendsWarnsOfDuplicates(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return nil, broker.ErrUnknown }
 	for line, sends := range map[string]bool{
@@ -25,6 +26,7 @@ func TestOnlyACommandThatSendsWarnsOfDuplicates(t *testing.T) {
 }
 
 func TestQueue_with_a_name_shows_that_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	for _, output := range []string{"text", "json"} {

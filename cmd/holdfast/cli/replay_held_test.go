@@ -22,6 +22,7 @@ func (f *fake) hold(id string, change func(*broker.Capture)) {
 }
 
 func TestReplay_returns_what_was_held_after_its_last_attempt(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("the database is down")
 	f.hold("braked", func(c *broker.Capture) { c.Attempt, c.Lap = 1, 0 })
@@ -40,6 +41,7 @@ func TestReplay_returns_what_was_held_after_its_last_attempt(t *testing.T) {
 }
 
 func TestReplay_leaves_what_a_handler_has_asked_to_hold(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.hold("by-verdict", func(c *broker.Capture) { c.Attempt = 1 })
 	f.hold("refused", func(c *broker.Capture) { c.Lap, c.RefusedSince = 0, now })
@@ -48,6 +50,7 @@ func TestReplay_leaves_what_a_handler_has_asked_to_hold(t *testing.T) {
 }
 
 func TestReplay_neither_redirects_nor_changes_a_held_message(t *testing.T) {
+	t.Parallel()
 	for _, flags := range []string{"--to-queue orders.dlq", "--to origin", "--set body.id=x"} {
 		f := newFake(t)
 		f.holdOutage("down")
@@ -59,6 +62,7 @@ func TestReplay_neither_redirects_nor_changes_a_held_message(t *testing.T) {
 }
 
 func TestReplay_that_is_declined_or_names_a_place_leaves_the_hold(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.holdOutage("down")
 	f.want(f.terminal().runWith("n\n", "replay", "orders"), cmdutil.ExitIncomplete, "Replay 6 messages to orders?", "nothing was done")
@@ -122,6 +126,7 @@ func TestCommands_on_the_store_name_the_held_messages_of_each_broker(t *testing.
 }
 
 func TestSummary_is_the_same_in_parked_and_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.waiting[2].Sources = []string{"orders"}
 	f.waiting[3].Sources = []string{"orders"}
@@ -142,6 +147,7 @@ func TestSummary_is_the_same_in_parked_and_queue(t *testing.T) {
 }
 
 func TestParked_knows_a_queue_in_which_nothing_was_ever_parked(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("bills")
 	f.publishWork("bills")
@@ -151,6 +157,7 @@ func TestParked_knows_a_queue_in_which_nothing_was_ever_parked(t *testing.T) {
 }
 
 func TestParked_summarizes_a_queue_beside_dead_letters_of_unknown_origin(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("bills")
 	f.publishWork("bills")

@@ -10,6 +10,7 @@ import (
 )
 
 func TestReplay_wants_a_claimed_queue_confirmed(t *testing.T) {
+	t.Parallel()
 	for _, confirm := range [][]string{{"billing"}, {"billing", "orders"}, {"--accept-origin"}} {
 		f := newFake(t)
 		f.DeclareQueue("billing")
@@ -38,6 +39,7 @@ func (f *fake) claimQueues(place string, queues ...string) {
 }
 
 func TestReplay_asks_about_each_claimed_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.claimQueues("orders.dlq", "admin", "billing")
 	f.want(f.run("replay", "orders.dlq", "--dry-run"), cmdutil.ExitOK, `"admin"`, `"billing"`, "would replay 2")
@@ -48,6 +50,7 @@ func TestReplay_asks_about_each_claimed_queue(t *testing.T) {
 }
 
 func TestReplay_takes_no_blind_yes_for_a_claimed_queue(t *testing.T) {
+	t.Parallel()
 	for _, f := range []*fake{newFake(t), newFake(t).terminal()} {
 		f.claimQueues("orders.dlq", "admin")
 		f.want(f.run("replay", "orders.dlq", "--yes", "--dry-run"), cmdutil.ExitOK, "would replay 0")

@@ -50,6 +50,7 @@ func (f *fake) failEverywhere() {
 }
 
 func TestReplay_returns_every_place_after_one_question(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.failEverywhere()
 	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "   6  bank down", "would replay 6 of 7")
@@ -67,6 +68,7 @@ func TestReplay_returns_every_place_after_one_question(t *testing.T) {
 }
 
 func TestReplay_has_one_result_for_each_place_in_JSON(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.failEverywhere()
 	moved := map[string]int{}
@@ -87,6 +89,7 @@ func TestReplay_has_one_result_for_each_place_in_JSON(t *testing.T) {
 }
 
 func TestReplay_of_a_position_takes_one_message(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.failEverywhere()
 	f.want(f.run("replay", "orders", "--id", "#1"), cmdutil.ExitOK, "replayed 1,")
@@ -94,6 +97,7 @@ func TestReplay_of_a_position_takes_one_message(t *testing.T) {
 }
 
 func TestReplay_in_a_script_prints_no_body(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	if r := f.run("replay", "orders"); !strings.Contains(r.errOut, "bank down") || strings.Contains(r.out+r.errOut, `"id"`) {
@@ -102,6 +106,7 @@ func TestReplay_in_a_script_prints_no_body(t *testing.T) {
 }
 
 func TestReplay_masks_the_body_of_its_preview(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.hideCards()
 	f.addLetter("orders.dlq", `{"error":"declined","original_message":{"card":"4111-secret","order":7}}`, nil)
@@ -109,6 +114,7 @@ func TestReplay_masks_the_body_of_its_preview(t *testing.T) {
 }
 
 func TestDiscard_takes_one_place_as_before(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.failEverywhere()
 	f.want(f.run("discard", "orders", "--yes"), cmdutil.ExitOK, "   1  bank down", "discarded 1,", "leaves out 2 dead letters in orders.dlq")
@@ -122,6 +128,7 @@ func TestDiscard_takes_one_place_as_before(t *testing.T) {
 }
 
 func TestReplay_leaves_an_archive_also_the_second_time(t *testing.T) {
+	t.Parallel()
 	routed := queues.FailureQueue{Name: "orders.dlq", Evidence: queues.EvidenceRoute, Sources: []string{"orders"}}
 	for name, archive := range map[string]queues.FailureQueue{
 		"same_route": {Name: "graveyard", Evidence: queues.EvidenceRoute, Sources: []string{"orders"}},
@@ -144,6 +151,7 @@ func TestReplay_leaves_an_archive_also_the_second_time(t *testing.T) {
 }
 
 func TestReplay_begins_with_no_archive_where_nothing_is_parked(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeleteQueue("orders.parked")
 	f.waiting = slices.DeleteFunc(f.waiting, func(q queues.FailureQueue) bool { return q.Name == "orders.parked" })
@@ -156,6 +164,7 @@ func TestReplay_begins_with_no_archive_where_nothing_is_parked(t *testing.T) {
 }
 
 func TestReplay_counts_an_original_with_two_letters_once(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.addDeadLetterQueue(queues.FailureQueue{Name: "orders_error", Evidence: queues.EvidenceName, Conventional: true})
 	for _, queue := range []string{"orders.dlq", "orders_error"} {
@@ -169,6 +178,7 @@ func TestReplay_counts_an_original_with_two_letters_once(t *testing.T) {
 }
 
 func TestReplay_sends_letters_without_an_origin_from_the_queues_own_dead_letter_queue(t *testing.T) {
+	t.Parallel()
 	const order = `{"order":1}`
 	for _, letter := range []string{order, `{"error":"no customer","original_message":` + order + `}`} {
 		for _, line := range []string{"replay orders", "replay orders --from orders.dlq"} {
@@ -183,6 +193,7 @@ func TestReplay_sends_letters_without_an_origin_from_the_queues_own_dead_letter_
 }
 
 func TestReplay_guesses_no_origin_in_a_shared_dead_letter_queue(t *testing.T) {
+	t.Parallel()
 	for name, share := range map[string]func(*fake){
 		"route": func(f *fake) {
 			f.addDeadLetterQueue(queues.FailureQueue{Name: "orders.dlq", Evidence: queues.EvidenceRoute, Sources: []string{"orders", "bills"}})
@@ -207,6 +218,7 @@ func TestReplay_guesses_no_origin_in_a_shared_dead_letter_queue(t *testing.T) {
 }
 
 func TestReplay_sends_what_looks_like_a_wrapper_only_after_a_question(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		body    string
 		headers map[string]any
@@ -230,6 +242,7 @@ func TestReplay_sends_what_looks_like_a_wrapper_only_after_a_question(t *testing
 }
 
 func TestReplay_offers_its_option_for_malformed_messages(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.parkMany(1)
 	f.park("orders.parked", "broken", func(c *broker.Capture, _ *broker.Message) { c.Reason = broker.ReasonMalformed })
@@ -239,6 +252,7 @@ func TestReplay_offers_its_option_for_malformed_messages(t *testing.T) {
 }
 
 func TestReplay_sends_equal_letters_without_an_id_from_one_queue_only(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.addDeadLetterQueue(queues.FailureQueue{Name: "orders_error", Evidence: queues.EvidenceName, Conventional: true})
 	for _, queue := range []string{"orders.dlq", "orders.dlq", "orders_error"} {
@@ -253,6 +267,7 @@ func TestReplay_sends_equal_letters_without_an_id_from_one_queue_only(t *testing
 
 // Equal dead letters in one queue are separate messages, and each sent one accounts for only one of another queue.
 func TestReplay_of_a_fanout_removes_no_more_equal_letters_than_it_sent(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("mail.dlq")
 	f.waiting = append([]queues.FailureQueue{{Name: "mail.dlq", Role: queues.RoleDead}}, f.waiting...)

@@ -22,6 +22,7 @@ import (
 func width(s string) int { return uniseg.StringWidth(strings.TrimRight(s, "\n")) }
 
 func TestReplay(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(12)
 	f.want(f.run("replay", "orders", "--dry-run", "--reason", "verdict"), cmdutil.ExitOK, "dry run: would replay 0 of 12 (not matching 12)")
@@ -36,6 +37,7 @@ func TestReplay(t *testing.T) {
 }
 
 func TestReplay_says_what_it_refuses(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.park("orders.parked", "invitation", func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = "invite.created" })
@@ -60,6 +62,7 @@ func TestReplay_says_what_it_refuses(t *testing.T) {
 }
 
 func TestReplay_into_a_queue_that_is_not_there(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.DeleteQueue("orders")
@@ -68,6 +71,7 @@ func TestReplay_into_a_queue_that_is_not_there(t *testing.T) {
 }
 
 func TestReplay_of_a_copy_that_fails(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(3)
 	f.RefuseCopies(1)
@@ -78,6 +82,7 @@ func TestReplay_of_a_copy_that_fails(t *testing.T) {
 }
 
 func TestReplay_to_origin_warns(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.want(f.run("replay", "orders", "--to", "origin"), cmdutil.ExitIncomplete, "every subscriber", "refused #1 capture-01", `nothing is bound to exchange "shop"`)
@@ -87,6 +92,7 @@ func TestReplay_to_origin_warns(t *testing.T) {
 
 // TestReplay_to_origin_shows_where_to before it asks: a producer may have said it.
 func TestReplay_to_origin_shows_where_to(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.parkMany(2)
 	f.park("orders.parked", "forged", func(c *broker.Capture, _ *broker.Message) {
@@ -113,6 +119,7 @@ func TestReplay_to_origin_shows_where_to(t *testing.T) {
 
 // TestUntrustedTextIsEscapedOnATerminal as it is.
 func TestUntrustedTextIsEscapedOnATerminal(t *testing.T) {
+	t.Parallel()
 	const evil = "\x1b]0;x\a\u009b2J\u202egnp"
 	f := newFake(t)
 	f.park("orders.parked", "evil", func(c *broker.Capture, m *broker.Message) {
@@ -130,6 +137,7 @@ func TestUntrustedTextIsEscapedOnATerminal(t *testing.T) {
 }
 
 func TestReplay_from_elsewhere(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.dlq", "mine")
 	f.park("orders.dlq", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
@@ -138,6 +146,7 @@ func TestReplay_from_elsewhere(t *testing.T) {
 }
 
 func TestReplay_asks_on_a_terminal(t *testing.T) {
+	t.Parallel()
 	f := newFake(t).terminal()
 	f.parkMany(3)
 	r := f.runWith("n\n", "replay", "orders")
@@ -153,6 +162,7 @@ func TestReplay_asks_on_a_terminal(t *testing.T) {
 }
 
 func TestResume(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	held := func(c *broker.Capture, _ *broker.Message) { c.Reason, c.Lap = "", 2 }
 	f.park("orders.hold", "held-1", held)
@@ -168,6 +178,7 @@ func TestResume(t *testing.T) {
 
 // TestDiscard_of_an_id_that_different_messages_have: a producer has sent one event to two tenants.
 func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.parked", "one-event")
 	f.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
@@ -182,6 +193,7 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 }
 
 func TestDiscard(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(3)
 	f.want(f.run("discard", "orders"), cmdutil.ExitUsage, "   3  bank down", "give --yes")
@@ -198,6 +210,7 @@ func TestDiscard(t *testing.T) {
 // TestDiscard_takes_only_what_was_counted: while the question waits, others take the places of
 // the messages that it is about.
 func TestDiscard_takes_only_what_was_counted(t *testing.T) {
+	t.Parallel()
 	for _, filter := range [][]string{nil, {"--error", "bank"}} {
 		f := newFake(t).terminal()
 		f.parkMany(3)
@@ -223,6 +236,7 @@ type promptReader func() string
 func (a promptReader) Read(b []byte) (int, error) { return copy(b, a()), nil }
 
 func TestJSONOutputAlwaysHasAResultLine(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	for line, code := range map[string]int{
@@ -240,6 +254,7 @@ func TestJSONOutputAlwaysHasAResultLine(t *testing.T) {
 }
 
 func TestExport(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(3)
 	dir := t.TempDir()
@@ -266,6 +281,7 @@ func TestExport(t *testing.T) {
 }
 
 func TestAnswer(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("caller")
 	request := func(to string) func(*broker.Capture, *broker.Message) {
@@ -296,6 +312,7 @@ func TestAnswer(t *testing.T) {
 
 // TestReplay_to_a_queue_that_does_not_keep_messages: they were safe until then.
 func TestReplay_to_a_queue_that_does_not_keep_messages(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -309,6 +326,7 @@ func TestReplay_to_a_queue_that_does_not_keep_messages(t *testing.T) {
 }
 
 func TestReplay_does_not_promise_that_expiring_copies_wait(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.want(f.run("replay", "orders", "--expiration", "restart"), cmdutil.ExitOK, "the broker deletes each copy whose expiration ends there")
@@ -328,6 +346,7 @@ func (b noConsumerCountBroker) Depth(ctx context.Context, queue string) (broker.
 }
 
 func TestReplay_does_not_warn_if_consumers_cannot_be_counted(t *testing.T) {
+	t.Parallel()
 	for _, err := range []error{nil, broker.ErrUnsupported} {
 		f := newFake(t)
 		f.parkMany(1)
@@ -352,6 +371,7 @@ func (b detourBroker) Depth(ctx context.Context, queue string) (broker.Depth, er
 }
 
 func TestReplay_warns_if_the_service_may_never_get_the_copies(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.DeclareQueue("legacy")
@@ -366,6 +386,7 @@ func TestReplay_warns_if_the_service_may_never_get_the_copies(t *testing.T) {
 
 // TestReplay_of_messages_with_several_keys: the first key may lead to other queues only.
 func TestReplay_of_messages_with_several_keys(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.Bind("shop", "orders.created", "orders")
 	for header, keys := range map[string]any{
@@ -382,6 +403,7 @@ func TestReplay_of_messages_with_several_keys(t *testing.T) {
 }
 
 func TestReplay_to_origin_warns_of_copies_that_may_expire(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	f.DeclareQueue("successor")
@@ -393,6 +415,7 @@ func TestReplay_to_origin_warns_of_copies_that_may_expire(t *testing.T) {
 
 // TestReplay_to_origin_of_a_copy_that_one_queue_refuses: the other queues keep theirs.
 func TestReplay_to_origin_of_a_copy_that_one_queue_refuses(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	f.Bind("shop", "orders.created", "orders")
@@ -401,6 +424,7 @@ func TestReplay_to_origin_of_a_copy_that_one_queue_refuses(t *testing.T) {
 }
 
 func TestReplay_refuses_each_key_of_a_list(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	for _, key := range []string{"invite", "reset"} {
@@ -410,6 +434,7 @@ func TestReplay_refuses_each_key_of_a_list(t *testing.T) {
 }
 
 func TestOneOfSeveralIDsIsMissing(t *testing.T) {
+	t.Parallel()
 	for _, verb := range []string{"replay", "discard", "export"} {
 		f := newFake(t)
 		f.parkMany(4)
@@ -421,6 +446,7 @@ func TestOneOfSeveralIDsIsMissing(t *testing.T) {
 
 // Another client's unacknowledged messages are not counted, so #1 is a message that nobody has meant.
 func TestPositionsAreRefusedWhileAnotherClientReads(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(3)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -439,6 +465,7 @@ func TestPositionsAreRefusedWhileAnotherClientReads(t *testing.T) {
 }
 
 func TestReplay_warns_against_reusing_positions(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(4)
 	f.RefuseCopies(1)
@@ -500,6 +527,7 @@ func newFakeWithTwoQueues(t *testing.T) *fake {
 }
 
 func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
+	t.Parallel()
 	f := newFakeWithTwoQueues(t)
 	f.want(f.runStopped(true, "replay", "orders", "bills"), cmdutil.ExitIncomplete, "stopped before bills.parked")
 	f.wantDepth("orders", 1)
@@ -507,6 +535,7 @@ func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
 }
 
 func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {
+	t.Parallel()
 	for _, verb := range []string{"replay", "discard"} {
 		f := newFakeWithTwoQueues(t)
 		f.want(f.runStopped(true, verb, "orders", "bills", "--limit", "2", "--yes"), cmdutil.ExitIncomplete, "has used 1 of --limit 2")
@@ -515,6 +544,7 @@ func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {
 
 // These leave the messages where they are, so the next run begins with the same ones.
 func TestBrowsingDoesNotUseUpALimit(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{
 		{"replay", "--dry-run"},
 		{"export", "--file", filepath.Join(t.TempDir(), "all.jsonl")},

@@ -31,6 +31,7 @@ func (f *fake) consume(t *testing.T, handler holdfast.Handler) {
 }
 
 func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(4)
 	f.want(f.run("replay", "orders", "--limit", "1", "--wait=10ms"), cmdutil.ExitNoNews,
@@ -53,6 +54,7 @@ func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 }
 
 func TestReplay_names_the_next_command(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	for _, q := range []string{"it's dead", "bills"} {
@@ -85,6 +87,7 @@ func (b rejectingBroker) Sift(ctx context.Context, queue string, o broker.SiftOp
 }
 
 func TestReplay_takes_no_old_error_for_a_new_one(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.park("orders.dlq", "task", func(_ *broker.Capture, m *broker.Message) {
 		m.Body = []byte(`{"actor_name":"bill","options":{"retries":1,"traceback":"KeyError: 'vat'"}}`)
@@ -119,6 +122,7 @@ func (b *disconnectingBroker) Depth(ctx context.Context, queue string) (broker.D
 }
 
 func TestReplay_keeps_its_error_when_the_waiting_fails_too(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(1)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -155,6 +159,7 @@ func (b *sharedReparkingBroker) Sift(ctx context.Context, queue string, o broker
 }
 
 func TestReplay_names_the_shared_queue_of_what_failed_again(t *testing.T) {
+	t.Parallel()
 	for _, where := range []string{"--shared", "--from=holdfast.parked"} {
 		f := newFake(t)
 		f.DeleteQueue("orders.parked")
@@ -169,6 +174,7 @@ func TestReplay_names_the_shared_queue_of_what_failed_again(t *testing.T) {
 }
 
 func TestReplay_names_a_missing_id_whatever_becomes_of_the_others(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(2)
 	f.want(f.run("replay", "orders", "--id", "capture-01", "--id", "typo", "--wait=10ms"), cmdutil.ExitIncomplete, "no news 1", "no such message: typo\n")

@@ -9,6 +9,7 @@ import (
 )
 
 func TestHelp_fits_one_screen(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, args := range [][]string{{}, {"help"}, {"--help"}} {
 		help := f.run(args...).out
@@ -23,6 +24,7 @@ func TestHelp_fits_one_screen(t *testing.T) {
 }
 
 func TestHelp_for_all_and_completion_have_every_command(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	help := f.run("help", "--all")
 	completed := f.run("__complete", "")

@@ -7,6 +7,7 @@ import (
 )
 
 func TestRules(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("rules"), cmdutil.ExitOK, "groups:", "- alert: HoldfastConsumerDetached")
 	f.want(f.run("rules", "--output", "json"), cmdutil.ExitOK, `"name":"HoldfastConsumerDetached","severity":"critical","expr":"holdfast_attached == 0","for_seconds":60,`)

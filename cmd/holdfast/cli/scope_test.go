@@ -59,6 +59,7 @@ func (b countingBroker) Depth(ctx context.Context, queue string) (broker.Depth, 
 }
 
 func TestScope_on_SQS_only_a_harmful_browse_needs_consent(t *testing.T) {
+	t.Parallel()
 	for limit, code := range map[optional.Count]int{{}: cmdutil.ExitOK, optional.Counted(5): cmdutil.ExitUsage} {
 		f := newFake(t)
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
@@ -72,6 +73,7 @@ func TestScope_on_SQS_only_a_harmful_browse_needs_consent(t *testing.T) {
 }
 
 func TestScope_parked_suggests_a_field_that_may_have_the_error(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	m := &broker.Message{Body: []byte(`{"Exception":"System.Exception: no stock","Message":"{}"}`)}
 	if err := f.Publish(t.Context(), broker.Target{Queue: "orders.dlq"}, m); err != nil {

@@ -99,6 +99,7 @@ var selectsNoFailedMessages = strings.Split("demo,console,doctor,consume,import,
 	"plan list,plan show,plan start,plan edit,plan approve,plan pause,plan cancel,plan rate,plan undo,plan deployed", ",")
 
 func TestSelectionTable_has_every_command(t *testing.T) {
+	t.Parallel()
 	lines := slices.Concat(filterCommands, ownTests)
 	for _, row := range flagCommands {
 		lines = append(lines, row.line)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestSensitiveKeys_as_a_flag_and_in_files(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, args := range [][]string{
 		{"--queue", "orders", "--exec", "exit 1", "--backoff", "none", "--sensitive-keys", "queue:orders"},

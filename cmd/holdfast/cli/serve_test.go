@@ -46,6 +46,7 @@ func httpGet(t *testing.T, url string) (int, string) {
 
 // TestServe_of_a_broker_that_is_down serves on, says so, and prints no secret.
 func TestServe_of_a_broker_that_is_down(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	gone := httptest.NewServer(http.NotFoundHandler())
 	gone.Close()
@@ -77,6 +78,7 @@ func TestServe_of_a_broker_that_is_down(t *testing.T) {
 
 // TestServe_refuses names what is wrong and what to give instead.
 func TestServe_refuses(t *testing.T) {
+	t.Parallel()
 	const there = "--management=http://127.0.0.1:1"
 	for name, c := range map[string]struct {
 		args []string
@@ -98,6 +100,7 @@ func TestServe_refuses(t *testing.T) {
 
 // TestServe_on_a_port_that_is_taken may work on the next try, and systemd makes none after ExitUsage.
 func TestServe_on_a_port_that_is_taken(t *testing.T) {
+	t.Parallel()
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	f := newFake(t)
@@ -106,6 +109,7 @@ func TestServe_on_a_port_that_is_taken(t *testing.T) {
 
 // TestMetrics_are_served_beside_the_health of the sidecar.
 func TestMetrics_are_served_beside_the_health(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	signals := make(chan os.Signal, 1)
 	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--listen", "127.0.0.1:0")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestSkipping_everything_is_no_success(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, place := range []string{"orders.dlq", "holdfast.parked"} {
 		f.park(place, "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
@@ -22,6 +23,7 @@ func TestSkipping_everything_is_no_success(t *testing.T) {
 }
 
 func TestReplay_sends_one_of_a_fanouts_copies(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.DeclareQueue("mail.dlq")
 	f.waiting = append([]queues.FailureQueue{{Name: "mail.dlq", Role: queues.RoleDead}}, f.waiting...)

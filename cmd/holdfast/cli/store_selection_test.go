@@ -187,6 +187,7 @@ func TestParked_counts_all_stored_messages(t *testing.T) {
 }
 
 func TestParked_takes_an_existing_queue_for_no_filter(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, name := range []string{"a=b", "x$(y)=<"} {
 		f.DeclareQueue(name)

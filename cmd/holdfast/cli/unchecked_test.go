@@ -23,6 +23,7 @@ var uncheckedWarning = []string{"leaves out 2 messages that it could not check",
 const comparedTenant = `where body.tenant is "south"`
 
 func TestUnchecked_messages_are_counted_and_stay_on_the_broker(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkTenants()
 	for _, command := range []string{"parked", "peek orders", "export orders", "replay orders --dry-run", "discard orders --yes"} {

@@ -8,6 +8,7 @@ import (
 )
 
 func TestAFilterThatMatchesNothingWarns(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.parkMany(3)
 	f.park("orders.hold", "held")
@@ -27,6 +28,7 @@ func TestAFilterThatMatchesNothingWarns(t *testing.T) {
 }
 
 func TestDiscard_says_that_it_is_a_dry_run(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.want(f.run("discard", "orders", "--dry-run"), cmdutil.ExitOK, "dry run: would discard 0 of 0")
 	f.parkMany(3)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestGroup_moves_messages_without_a_record_only_from_a_named_queue(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.sendPlain("orders.dlq")
 	group := " --group " + broker.Fingerprint("nothing says why it is here")
@@ -30,11 +31,13 @@ func TestGroup_moves_messages_without_a_record_only_from_a_named_queue(t *testin
 }
 
 func TestServe_check_points_from_ingest_to_dead_letters(t *testing.T) {
+	t.Parallel()
 	f, _ := newFakeWithConfig(t, "brokers: {default: {queues: [orders]}}")
 	f.want(f.run("serve", "--ingest", "orders.dlq", "--check"), cmdutil.ExitUsage, "list it under dead_letters")
 }
 
 func TestParked_reads_a_queue_that_serve_refuses_on_the_broker(t *testing.T) {
+	t.Parallel()
 	f, _ := newFakeWithConfig(t, "brokers: {default: {dead_letters: [mail]}}")
 	f.sendPlain("mail")
 	f.startServe()("/health/ready", http.StatusOK, "live work")

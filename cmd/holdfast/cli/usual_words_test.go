@@ -11,6 +11,7 @@ import (
 )
 
 func TestUsualWords_point_the_way(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for typed, want := range map[string]string{
 		"plans":                                "did you mean holdfast plan?\n",
@@ -60,6 +61,7 @@ func TestUsualWords_point_the_way(t *testing.T) {
 }
 
 func TestUsualWords_name_the_successor_of_a_command_or_flag(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for typed, want := range map[string]string{
 		"setaside redrive --all":          ": holdfast setaside replay --all\n",
@@ -85,6 +87,7 @@ func TestUsualWords_name_the_successor_of_a_command_or_flag(t *testing.T) {
 }
 
 func TestBackoff_has_two_names_in_a_file(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	for _, name := range []string{"backoff", "ladder"} {
 		file := queuesFile(t, "queues: {orders: {exec: x, "+name+": [1s, 1us]}}")
@@ -94,6 +97,7 @@ func TestBackoff_has_two_names_in_a_file(t *testing.T) {
 }
 
 func TestUsualWords_name_only_what_exists(t *testing.T) {
+	t.Parallel()
 	root := NewRoot(Env{})
 	for _, u := range commandHints {
 		path, _, _ := strings.Cut(u.command, " --")

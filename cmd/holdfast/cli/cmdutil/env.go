@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"log/slog"
 	"os"
 	"os/user"
 	"strconv"
@@ -47,6 +48,9 @@ type Env struct {
 	Signals <-chan os.Signal
 	Exit    func(code int)
 
+	// SetDefaultLogger is [slog.SetDefault]. It is nil if the command shares its process with others.
+	SetDefaultLogger func(*slog.Logger)
+
 	// Which of the streams are terminals.
 	StdinTerminal  bool
 	StdoutTerminal bool
@@ -71,7 +75,7 @@ func SystemEnv() Env {
 	e := Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, ListRabbitMQ: app.ListRabbitMQ, RabbitMQRules: app.RabbitMQRules,
-		FindRemovals: app.FindRemovals, Signals: stopSignals(), Exit: os.Exit,
+		FindRemovals: app.FindRemovals, Signals: stopSignals(), Exit: os.Exit, SetDefaultLogger: slog.SetDefault,
 		StdinTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 		StdoutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 		StderrTerminal: term.IsTerminal(int(os.Stderr.Fd())),

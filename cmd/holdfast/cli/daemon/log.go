@@ -71,7 +71,9 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 // so that each line is JSON. The command must then pass its result through logError, which logs an error and returns
 // one that only sets the exit code.
 func (f *LogFlags) CaptureOutput(r *cmdutil.Runtime, logger *slog.Logger) (logError func(error) error) {
-	slog.SetDefault(logger) // producers and the embedded broker use the default
+	if r.SetDefaultLogger != nil {
+		r.SetDefaultLogger(logger) // producers and the embedded broker use the default
+	}
 	if f.format != cmdutil.OutputJSON {
 		return func(err error) error { return err }
 	}

@@ -47,7 +47,6 @@ func (f *fake) wantCompletions(line, want string) {
 }
 
 func TestCompletion_of_queue_names(t *testing.T) {
-	t.Parallel()
 	waitForCompletion(t, time.Hour)
 	o := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db"))
 	o.env.Open = nil // completion must not open the broker
@@ -80,7 +79,6 @@ func TestCompletion_of_queue_names(t *testing.T) {
 }
 
 func TestCompletion_is_silent_and_creates_nothing(t *testing.T) {
-	t.Parallel()
 	waitForCompletion(t, time.Hour)
 	refusing := httptest.NewServer(http.NotFoundHandler())
 	defer refusing.Close()
@@ -98,7 +96,6 @@ func TestCompletion_is_silent_and_creates_nothing(t *testing.T) {
 }
 
 func TestCompletion_gives_up_on_a_broker_that_hangs(t *testing.T) {
-	t.Parallel()
 	waitForCompletion(t, 10*time.Millisecond)
 	hanging := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer hanging.Close()

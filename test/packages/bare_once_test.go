@@ -68,7 +68,7 @@ func TestOneIDFromTwoKafkaTopicsIsHeld(t *testing.T) {
 			_, err = admin.CreateTopics(t.Context(), 1, 1, nil, payments, refunds)
 			must(t, err)
 			send := func(topic, body string) {
-				record := &kgo.Record{Topic: topic, Key: []byte("order-1"), Value: []byte(body), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte("1")}, {Key: "ce_specversion", Value: []byte("1.0")}}}
+				record := &kgo.Record{Topic: topic, Key: []byte("order-1"), Value: []byte(body), Headers: []kgo.RecordHeader{{Key: "message-id", Value: []byte("1")}}}
 				must(t, client.ProduceSync(t.Context(), record).FirstErr())
 			}
 			s.env = append(s.env, "HOLDFAST_BROKER="+server.URL+"?start=earliest", "HOLDFAST_MANAGEMENT=")
@@ -80,7 +80,7 @@ func TestOneIDFromTwoKafkaTopicsIsHeld(t *testing.T) {
 			send(refunds, "commits/3")
 			s.await(fmt.Sprintf("--type '%s' --type '%s'", payments, refunds))
 			app.stop()
-			s.runPrinted(fmt.Sprintf("different --consumer 'billing' --queue '%s' --type '%s' --type '%s'", queue, payments, refunds))
+			s.runPrinted(fmt.Sprintf("different --consumer 'billing' --queue '*/books%s' --type '%s' --type '%s'", own, payments, refunds))
 			app = s.startBare(queue, "after")
 			s.await("returned commits/3\n")
 			app.stop()

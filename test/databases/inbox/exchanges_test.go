@@ -92,7 +92,7 @@ func TestOnce_compares_topics_only_among_several(t *testing.T) {
 					t.Errorf("%s: %s has %d effects and the error %v, want that it %s", name, what, effects, err, want)
 				}
 			}
-			const both = "payments,refunds/books"
+			const both = "*/books"
 			for id, key := range map[string]string{"1": "order-1", "2": ""} {
 				step("a payment", record(id, both, "payments", key), runs)
 				step("its duplicate", record(id, both, "payments", key), skipped)

@@ -1,17 +1,13 @@
 """Stores a payment and adds an event to the outbox, once for each order. It connects by PGHOST, PGDATABASE and so on."""
 
 import os
+from collections.abc import Iterator
 
 import django
 from django.conf import settings
-from django.db import (
-    OperationalError,
-    close_old_connections,
-    connection,
-    models,
-    transaction,
-)
-from holdfast_mq import App, Message, Outage, add_to_outbox, once
+from django.db import OperationalError, close_old_connections, connection, models
+from django.db.backends.base.base import BaseDatabaseWrapper
+from holdfast_mq import App, Inbox, Message, Outage, add_to_outbox
 from pydantic import BaseModel
 
 # In a project, set DJANGO_SETTINGS_MODULE instead, and import your models after setup.
@@ -43,15 +39,18 @@ app = App()
 app.after_message(close_old_connections)
 
 
-@app.handler("shop/orders", declare=True, concurrency=4)
-def bill(order: Order, message: Message) -> None:
+@app.use
+def wait_for_database(_: Message) -> Iterator[None]:
     try:
-        with transaction.atomic():
-            if once(connection, "billing", message):
-                Payment.objects.create(order_id=order.id, amount=order.amount)
-                add_to_outbox(connection, "payments", "payments.made", order, ordering_key=order.id)
+        yield
     except OperationalError as error:
         raise Outage from error
+
+
+@app.handler("shop/orders", inbox=Inbox("billing", connection), declare=True, concurrency=4)
+def bill(db: BaseDatabaseWrapper, order: Order) -> None:
+    Payment.objects.create(order_id=order.id, amount=order.amount)
+    add_to_outbox(db, "payments", "payments.made", order, ordering_key=order.id)
 
 
 if __name__ == "__main__":

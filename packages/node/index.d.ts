@@ -37,7 +37,7 @@ type StoreOptions = {
   /** For these exchanges, a row that no queue takes counts as published. */
   optional?: readonly string[] | undefined;
   declare?: boolean | undefined;
-  /** Prunes the inbox's records of these names, which your handlers give to `once`. */
+  /** Prunes the inbox's records of these names, which your handlers give to `Inbox` or `once`. */
   prune?: string | readonly string[] | undefined;
   /** The queues of other programs that use one of the names in `prune`. */
   pruneQueues?: readonly string[] | undefined;
@@ -158,6 +158,44 @@ type WithoutBatch<O, F extends Format> = O extends { batch: number } ? never : O
 /** A body for which `decoder` throws is malformed, unless it throws a verdict. It also gets a Kafka tombstone. */
 type DecoderOptions<T> = Omit<QueueSettings, "body" | "decoder"> & { decoder: (body: Buffer) => T | Promise<T> };
 
+/** What the handler of an Inbox gets for a pool of node-postgres or MySQL, for Prisma, TypeORM, Sequelize, Drizzle or Knex, or for a function. */
+type TransactionOf<D> = 0 extends 1 & D ? D
+  : D extends { idleCount: number; connect(callback: (...args: infer Given) => void): void } ? NonNullable<Given[1]>
+  : D extends { getConnection(): Promise<infer Connection> } ? Connection
+  : D extends { $connect(): unknown } ? Omit<D, "$connect" | "$disconnect" | "$on" | "$use" | "$extends">
+  : D extends { manager: infer Manager } ? Manager
+  : D extends { getQueryInterface(): unknown; transaction(options?: never): Promise<infer Tx> } ? Tx
+  : D extends { transaction(work: (transaction: infer Tx) => never, options?: never): unknown } ? Tx
+  : D extends () => infer Made ? TransactionOf<Awaited<Made>>
+  : unknown;
+
+/**
+ * Makes each message take effect once. Give it to a handler as `inbox`, and the handler takes the transaction first.
+ *
+ * The transaction commits when the handler has resolved, and an error rolls it back. A duplicate is done without a call. The
+ * call fails if the handler has tried to commit or roll back, if it has caught an error that has ended the transaction, or if
+ * `message.signal` is aborted. If it sends COMMIT or ROLLBACK through an ORM as plain SQL, or catches a deadlock with Prisma
+ * on MySQL, the message is parked.
+ */
+export class Inbox<Database = unknown> {
+  /**
+   * `name` is the name under which the ids are kept. Give each queue its own, and keep it for good.
+   * `database` is a pool of node-postgres, mysql2 or mariadb, the root object of Drizzle, Knex, Prisma, Sequelize or TypeORM,
+   * or a function that returns one of those. On MySQL, `schema` is the tables' prefix without its "_".
+   */
+  constructor(name: string, database: Database & object, options?: { schema?: string });
+  readonly name: string;
+  readonly schema: string;
+  /** Exists only for the compiler. */
+  protected readonly database?: Database;
+}
+
+/** Returns the id that the inbox uses instead of the message's own. Include the kind of event in it. */
+export type InboxId<T> = (body: T, message: Message) => string | number | bigint | Uint8Array;
+
+/** A queue with an inbox has no batches and no requests. */
+type InboxOptions<Database, T> = { inbox: Inbox<Database>; inboxId?: InboxId<T> | undefined; batch?: undefined; request?: false };
+
 /**
  * Runs around a call of a handler, and must call `next` once. It may replace the handler's error with another, but
  * catching the error does not make the call a success. For a batch, `message` is the first of `messages`.
@@ -229,7 +267,7 @@ export interface Message {
   readonly tombstone: boolean;
   /** Aborts at the timeout, and at the end of the grace period. */
   readonly signal: AbortSignal;
-  /** Sends `body` if the handler succeeds. The broker confirms it before this message is acknowledged. In a transaction that has called `once`, use `addToOutbox` instead. */
+  /** Sends `body` if the handler succeeds. The broker confirms it before this message is acknowledged. With an Inbox, and in a transaction that has called `once`, use `addToOutbox` instead. */
   publish(body: unknown, options: PublishOptions<string | Uint8Array> | OutgoingOptions): void;
 }
 
@@ -263,6 +301,8 @@ export interface Parked {
 export class App {
   constructor(options?: AppSettings);
   handler(queue: string, handle: (body: unknown, message: Message) => unknown): this;
+  handler<D, F extends Format = "json">(queue: string, options: QueueSettings<F> & InboxOptions<D, Body<F>>, handle: (transaction: TransactionOf<D>, body: Body<F>, message: Message) => unknown): this;
+  handler<D, T>(queue: string, options: DecoderOptions<T> & InboxOptions<D, T>, handle: (transaction: TransactionOf<D>, body: T, message: Message) => unknown): this;
   handler<F extends Format = "json">(queue: string, options: QueueSettings<F> & { batch?: undefined }, handle: (body: Body<F>, message: Message) => unknown): this;
   /** A handler of batches may return an array with one entry for each message. An Error or a rejected promise there fails only that one. */
   handler<F extends Format = "json">(queue: string, options: QueueSettings<F> & { batch: number }, handle: (bodies: Body<F>[], messages: Message[]) => unknown): this;
@@ -301,8 +341,9 @@ export class App {
   /**
    * Gives one message to a handler, without a broker. The result says what a running app would do with it, and `onParked` runs if that is to park it. It rejects settings that a start would refuse.
    * Give the message's past as `attempt` and `lap`. The test assumes that other messages succeed, that the health check passes, and that the broker takes what is published.
+   * An Inbox commits, unless you give it your test's open `transaction`. It then uses a savepoint in that, and your test rolls back.
    */
-  test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">>): Promise<TestResult>;
+  test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">> & { transaction?: object }): Promise<TestResult>;
   /** For tests: while `work` runs, `publish` sends nothing, and `start` runs only the hooks. Resolves to the messages that it was given. */
   recording(work: () => unknown): Promise<Result["published"]>;
 }
@@ -372,7 +413,8 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
 }
 
 /**
- * Records a message, or an id, in the inbox. It resolves to true if that is new.
+ * Records a message, or an id, in the inbox. It resolves to true if that is new. Prefer an Inbox, which ends the
+ * transaction itself and has none of the limits below.
  * `consumer` is the name under which the ids are kept: give each queue its own. If you take the id from the body, add
  * the event's type to it. If the inbox has the id from another queue or type, this throws Hold, with the commands that
  * declare whether the two do the same work.
@@ -382,7 +424,7 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
  * A call fails if it returns after its records were rolled back, even on purpose, or before their commit. Throw Discard to
  * drop a message. With Prisma, the package sees neither.
  * Catch a database's error outside the transaction, or around a savepoint. If the database has rolled back, the COMMIT
- * rejects, so the message is retried. Prisma needs a last statement for that: see examples/node/transactions.js.
+ * rejects, so the message is retried. Prisma needs a last statement for that: see docs/reference/once.md.
  * With Prisma on MySQL, catch errors only outside: a deadlock that you catch around a savepoint doubles the effect.
  * In a batch, give each message its own transaction. On MySQL, `schema` is the tables' prefix without its "_".
  * It throws an Outage if the database needs holdfast migrate.

@@ -1,5 +1,5 @@
 import { type CustomTransportStrategy, type Deserializer, type Serializer, Server } from "@nestjs/microservices";
-import type { App, Message, QueueSettings } from "./index";
+import type { App, Inbox, InboxId, Message, QueueSettings } from "./index";
 
 type Source =
   /**
@@ -25,15 +25,27 @@ type Source =
   /** Replaces Transport.KAFKA: each pattern is a topic. As in NestJS, the group's name ends in `postfixId`, "-server" by default. */
   | { queue?: undefined; groupId: string; postfixId?: string; serializer?: undefined; deserializer?: undefined; noAck?: undefined };
 
-export type HoldfastServerOptions = Source & Omit<QueueSettings, "batch" | "batchWait" | "batch_wait" | "batch-wait" | "body" | "decoder" | "request" | "type">;
+type InboxOptions = {
+  /**
+   * Runs each event in a transaction of this inbox, which the handler finds in its context. Guards, interceptors, pipes and
+   * all handlers of the pattern run inside it. A request runs at most once anyway, and gets no transaction.
+   */
+  inbox?: Inbox | undefined;
+  /** Gets the payload before any pipe has checked it. */
+  inboxId?: InboxId<any> | undefined; // eslint-disable-line @typescript-eslint/no-explicit-any -- as NestJS types a payload
+};
+
+export type HoldfastServerOptions = Source & InboxOptions & Omit<QueueSettings, "batch" | "batchWait" | "batch_wait" | "batch-wait" | "body" | "decoder" | "request" | "type">;
 
 /**
  * What `@Ctx()` gives. It is also an RmqContext, whose channel has only `ack`, `nack` and `reject`. `nack` retries an event,
  * or parks it if `requeue` is false. Headers are text, and the properties lack `priority` and `expiration`.
  * With `groupId`, it is a KafkaContext without a producer, and you need not call `commitOffsets`.
  */
-export interface HoldfastContext {
+export interface HoldfastContext<Tx = unknown> {
   readonly message: Message;
+  /** Only an event of a server with an `inbox` has one. */
+  readonly transaction: Tx;
 }
 
 /**

@@ -11,9 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestThePagesHandlerOutlivesAFailureAfterItsHelpersCommit(t *testing.T) {
+func TestAtomicSessionOutlivesAFailureAfterItsHelpersCommit(t *testing.T) {
 	onEachDatabase(t, python, func(t *testing.T, s *service) {
-		s.write("helper_commits.py", withSamples(t, "testdata/clients/helper_commits.py"))
 		orders := numbered(`{"id":%d}`, 5)
 		s.send("orders", append(orders, orders...)...)
 		app := s.start(filepath.Join(s.programs, "helper_commits.py"))

@@ -12,8 +12,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// databaseClients has every client that the manual names, as testdata/clients opens it.
-var databaseClients = map[language]struct{ both, postgres, mysql string }{
+// clientNames lists clients by the databases on which they work.
+type clientNames struct{ both, postgres, mysql string }
+
+func (c clientNames) on(s *service) []string {
+	if s.onMySQL {
+		return strings.Fields(c.both + " " + c.mysql)
+	}
+	return strings.Fields(c.both + " " + c.postgres)
+}
+
+// databaseClients has every client that once takes, as testdata/clients opens it.
+var databaseClients = map[language]clientNames{
 	python: {
 		both:     "django django_save django_inner_atomic sqlalchemy sqlalchemy_async atomic_session atomic_session_async",
 		postgres: "psycopg psycopg2 asyncpg",
@@ -39,8 +49,12 @@ type service struct {
 }
 
 func onEachDatabase(t *testing.T, l language, test func(*testing.T, *service)) {
+	onEachDatabaseOf(t, func(t *testing.T) *project { return newSourceProject(t, l) }, test)
+}
+
+func onEachDatabaseOf(t *testing.T, create func(*testing.T) *project, test func(*testing.T, *service)) {
 	t.Run("postgres", func(t *testing.T) {
-		s := newService(t, l)
+		s := serviceIn(create(t))
 		s.ask = s.useDatabase(
 			"CREATE TABLE locks (id int PRIMARY KEY, n int)",
 			"INSERT INTO locks VALUES (1, 0), (2, 0)",
@@ -54,7 +68,7 @@ func onEachDatabase(t *testing.T, l language, test func(*testing.T, *service)) {
 		test(t, s)
 	})
 	testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
-		s := newService(t, l)
+		s := serviceIn(create(t))
 		s.useMySQL(db)
 		db.SQL(t, `CREATE TABLE payments (id serial, order_id int); CREATE TABLE locks (id int PRIMARY KEY, n int);
 			INSERT INTO locks VALUES (1, 0), (2, 0), `+strings.Join(numbered("(1%02d, 0)", 99), ", "))
@@ -66,10 +80,11 @@ func onEachDatabase(t *testing.T, l language, test func(*testing.T, *service)) {
 	})
 }
 
-func newService(t *testing.T, l language) *service {
-	s := &service{project: newSourceProject(t, l)}
+func newService(t *testing.T, l language) *service { return serviceIn(newSourceProject(t, l)) }
+
+func serviceIn(p *project) *service {
+	s := &service{project: p}
 	s.programs = s.copyPrograms("testdata/clients")
-	s.write("clients"+l.extension, withSamples(t, "testdata/clients/clients"+l.extension))
 	return s
 }
 
@@ -84,13 +99,7 @@ func (s *service) run(program string, args ...string) {
 	s.start(append([]string{filepath.Join(s.programs, program+s.extension)}, args...)...).wantExit(0)
 }
 
-func (s *service) clients() []string {
-	clients := databaseClients[s.language]
-	if s.onMySQL {
-		return strings.Fields(clients.both + " " + clients.mysql)
-	}
-	return strings.Fields(clients.both + " " + clients.postgres)
-}
+func (s *service) clients() []string { return databaseClients[s.language].on(s) }
 
 // counts returns how often each value occurs in a column.
 func (s *service) counts(table, column string) map[string]int {

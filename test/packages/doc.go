@@ -2,7 +2,7 @@
 //
 // The samples of each language's pages are joined into one service, as a reader would, and the service's own tables
 // judge. A new sample with a handler joins by itself, and testdata/joined has what the samples leave to the reader. A
-// database client that the manual names needs a row in clients_test.go.
+// database client that the manual names needs a row in inbox_test.go.
 package packages
 
 //test:servers packages rabbitmq4 kafka4 postgres mariadb busy

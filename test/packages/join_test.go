@@ -27,24 +27,24 @@ var (
 	// idsFromTheBody gives the inbox an id from the body, as the pages advise for a producer that sets none.
 	idsFromTheBody = edit{
 		golang: {`("order\.(\w+)": +)(inbox\.Handle\(.*\))`, `${1}withEventID("$2", $3)`},
-		python: {`("shop\.order\.(\w+)"(?:.*\n){3}.*once\(session, "\w+"), message\)`, `$1, event_id(order, "$2"))`},
-		node:   {`("shop\.order\.(\w+)"(?:.*\n){2}.*once\(db, "\w+"), message\)`, `$1, eventId(order, "$2"))`},
+		python: {`"shop\.order\.(\w+)", inbox=\w+`, `$0, inbox_id=lambda order: event_id(order, "$1")`},
+		node:   {`"shop\.order\.(\w+)", inbox: \w+`, `$0, inboxId: (order) => eventId(order, "$1")`},
 	}
 
 	// kindsInTheBody chooses the code for a message of billing by a field of its body, because its producer sets no type.
 	kindsInTheBody = []edit{{
 		golang: {`holdfast\.ByType`, `byKind`},
-		python: {`(?m)^app\.run\(\)`, `@app.handler("shop/billing")
-def by_kind(body: dict, message: Message) -> None:
-    {"shop.order.placed": bill, "shop.order.refunded": refund}[body["kind"]](Order(id=body["id"]), message)
+		python: {`(?m)^app\.run\(\)`, `@app.handler("shop/billing", inbox=billing, inbox_id=lambda body: event_id(Order(id=body["id"]), body["kind"]))
+def by_kind(session, body: dict) -> None:
+    {"shop.order.placed": bill, "shop.order.refunded": refund}[body["kind"]](session, Order(id=body["id"]))
 
 $0`},
 		node: {`const fromShop = .*\n`, `$0
 const kinds = {};
-app.handler("shop/billing", { ...fromShop, body: "json" }, (order, message) => kinds[order.kind](order, message));
+app.handler("shop/billing", { ...fromShop, body: "json", inbox: billing, inboxId: (order) => eventId(order, order.kind) }, (db, order) => kinds[order.kind](db, order));
 `},
 	}, {
-		node: {`app\.handler\("shop/billing", \{ \.\.\.fromShop, type: (".*?") \}, `, `kinds[$1] = (`},
+		node: {`app\.handler\("shop/billing", \{ \.\.\.fromShop, type: (".*?").*? \}, `, `kinds[$1] = (`},
 	}}
 
 	// shortHold lets a held message come back within a test.
@@ -57,12 +57,12 @@ app.handler("shop/billing", { ...fromShop, body: "json" }, (order, message) => k
 	// oneName and idsWithoutType make one id come from two places.
 	oneName = edit{
 		golang: {`Handle\("loyalty"`, `Handle("billing"`},
-		python: {`once\(session, "loyalty"`, `once(session, "billing"`},
-		node:   {`once\(db, "loyalty"`, `once(db, "billing"`},
+		python: {`Inbox\("loyalty"`, `Inbox("billing"`},
+		node:   {`Inbox\("loyalty"`, `Inbox("billing"`},
 	}
 	idsWithoutType = edit{
-		python: {`(once\(session, "\w+"), message\)`, `$1, str(order.id))`},
-		node:   {`(once\(db, "\w+"), message\)`, `$1, String(order.id))`},
+		python: {`inbox=\w+`, `$0, inbox_id=lambda order: order.id`},
+		node:   {`inbox: \w+`, `$0, inboxId: (order) => order.id`},
 	}
 )
 
@@ -80,9 +80,9 @@ func (e edit) apply(t *testing.T, l language, program string) string {
 }
 
 var (
-	// partOfService finds the samples of Python and Node that make an app or add to it, and the helpers that those call.
+	// partOfService finds the samples of Python and Node that make an app or add to it.
 	// So a new sample with a handler joins the service by itself.
-	partOfService = regexp.MustCompile(`(?m)^@?app\.(handler|use|health_?[cC]heck)\b|app = (new )?App\(|pool\.connect\(\)`)
+	partOfService = regexp.MustCompile(`(?m)^@?app\.(handler|use|health_?[cC]heck)\b|app = (new )?App\(`)
 
 	newApp  = regexp.MustCompile(`(?m)^(?:const )?app = (?:new )?App\((.*?)\)(?:;.*)?\n`)
 	appRuns = regexp.MustCompile(`(?m)^app\.run\(\);?\n`)

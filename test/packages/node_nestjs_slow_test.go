@@ -29,6 +29,7 @@ func TestNestJSExample(t *testing.T) {
 	shell(t, `cp examples/node/shop/tsconfig.json "$1"; cd "$1"; mkdir src
 		for file in *.ts; do sed "s|\"shop|\"$2|g; s|/events\"|/$2\"|" "$file" >"src/$file"; done`, dir, name)
 	p.start(typeScriptCompiler, "--project", dir).wantExit(0)
+	p.useDatabase()
 	p.start(dir + "/dist/shop.test.js").wantExit(0)
 	for _, broker := range []string{"embedded", "rabbitmq", "kafka"} {
 		t.Run(broker, func(t *testing.T) {

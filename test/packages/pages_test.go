@@ -49,7 +49,7 @@ var recipeFunction = regexp.MustCompile(`(?:def|function) \w+\(`)
 
 func TestEachRecipeHasATest(t *testing.T) {
 	for _, l := range []language{python, node} {
-		programs := readFile(t, "testdata/clients/clients"+l.extension) + readFile(t, "testdata/clients/pool"+l.extension)
+		programs := readFile(t, "testdata/clients/pool"+l.extension)
 		for _, function := range recipeFunction.FindAllString(recipesOf(t, l), -1) {
 			if !strings.Contains(programs, "body of: "+function) {
 				t.Errorf("no test runs %q of the recipes for %s", function, l.name)

@@ -60,6 +60,13 @@ func newSourceProject(t *testing.T, l language) *project {
 	return p
 }
 
+// newEmbeddedProject is like newSourceProject, with an embedded broker of its own.
+func newEmbeddedProject(t *testing.T, l language) *project {
+	p := newProjectWithoutBroker(t, l, "source", sourceScript)
+	p.env = append(p.env, "HOLDFAST_BINARY="+testenv.Command(t), "HOLDFAST_BROKER=embedded:"+t.TempDir())
+	return p
+}
+
 // copyPrograms copies a folder to where it finds the package, and returns the copy's path.
 func (p *project) copyPrograms(source string) string {
 	dir := filepath.Join(p.dir, p.t.Name())
@@ -70,16 +77,22 @@ func (p *project) copyPrograms(source string) string {
 
 func newProjectIn(t *testing.T, l language, folder, script string) *project {
 	server := testenv.Need(t, "rabbitmq4")
-	prepare(t, script)
+	p := newProjectWithoutBroker(t, l, folder, script)
 	url := server.VHost(t)
 	conn, err := amqp.Dial(url)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	p := &project{language: l, t: t, env: []string{"PATH=" + home + "/path", "HOLDFAST_BROKER=" + url, "HOLDFAST_MANAGEMENT=" + server.ManagementURL}}
-	p.dir = filepath.Join(home, folder)
+	p.env = append(p.env, "HOLDFAST_BROKER="+url, "HOLDFAST_MANAGEMENT="+server.ManagementURL)
 	p.channel, err = conn.Channel()
 	must(t, err)
 	must(t, p.channel.Confirm(false))
+	return p
+}
+
+func newProjectWithoutBroker(t *testing.T, l language, folder, script string) *project {
+	prepare(t, script)
+	p := &project{language: l, t: t, dir: filepath.Join(home, folder), env: []string{"PATH=" + home + "/path"}}
+	var err error
 	p.log, err = os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	must(t, err)
 	t.Cleanup(func() {

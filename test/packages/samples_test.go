@@ -18,7 +18,7 @@ import (
 //   - a variable of this package has the result of claimSample;
 //   - it is a part of the page's service, which joinSamples puts together.
 //
-// The recipes in examples/LANGUAGE/transactions.* count as one more sample, whose functions "body of" finds.
+// The recipes in examples/LANGUAGE/on_mysql.* count as one more sample, whose functions "body of" finds.
 var (
 	codeBlock    = regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$")
 	sampleMarker = regexp.MustCompile(`(?m)^( *)(?:#|//) (sample|body of): (.+)\n`)
@@ -53,7 +53,7 @@ func samplesOf(t *testing.T, l language) (all []string) {
 }
 
 func recipesOf(t *testing.T, l language) string {
-	return readFile(t, "../../examples/"+l.name+"/transactions"+l.extension)
+	return readFile(t, "../../examples/"+l.name+"/on_mysql"+l.extension)
 }
 
 func (s sample) text(t *testing.T) string {

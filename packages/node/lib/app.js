@@ -235,12 +235,12 @@ class App {
   }
 
   /** @type {DeclaredApp["test"]} */
-  async test(name, body, fields = {}) {
+  async test(name, body, { transaction, ...fields } = {}) {
     const queue = this.#queues.get(name);
     if (!queue) throw new Error(`the queue ${name} has no handler`);
     // Make an empty message, and fill in the encoded body and the caller's fields below.
     const cancellation = new AbortController();
-    const message = new ReceivedMessage({ queue: name, body: "", message_id: crypto.randomUUID() }, cancellation);
+    const message = new ReceivedMessage({ queue: name, body: "", message_id: crypto.randomUUID() }, cancellation, transaction);
     Object.assign(message, encode(body), fields);
     /** @type {Result["published"]} */
     const published = [];

@@ -71,7 +71,8 @@ function ofDriver(connection, name = nameOf(connection)) {
   }
   if (typeof connection?.query !== "function") throw new TypeError(`the inbox and the outbox cannot use ${name}: give ${supported}, on PostgreSQL or MySQL`);
   if (typeof connection.escapeId !== "function") { // not a driver of MySQL
-    return { query: (sql, values) => connection.query(sql, values), identity: connection, driver: ifNodePostgres(connection) };
+    const driver = ifNodePostgres(connection);
+    return { query: (sql, values) => connection.query(sql, values), identity: connection, driver, ...(driver && { isMySQL: false }) };
   }
   // mysql2 has a connection with callbacks, and a wrapper with promises around it. The program may pass either. Queries
   // go through the wrapper, and the driver to watch is the inner one, which a wrapper has in its property connection.

@@ -181,4 +181,4 @@ function refuse({ endedBy, hasPromises }, callback) {
   return new EventEmitter(); // stands in for the driver's query object
 }
 
-module.exports = { guardTransaction, watchRecords };
+module.exports = { guardTransaction, rollbackCodes, watchRecords };

@@ -6,6 +6,7 @@
 const { programFrames } = require("./awaits");
 const { decoder, encode, ownDecoder } = require("./body");
 const { types } = require("./builtins");
+const { Inbox } = require("./inbox");
 const { ReceivedMessage } = require("./message");
 const { runMiddleware } = require("./middleware");
 const { inboxUseOf } = require("./records");
@@ -17,21 +18,24 @@ const { failed, isError } = require("./verdicts");
 class Handler {
   #handle;
   #decode;
+  #inInbox;
   #settings;
   #middleware;
   /** Where the program has registered it. A timeout shows these frames if it has no better ones. */
   registeredAt = programFrames(new Error().stack);
 
   /**
-   * @param {{ body?: QueueOptions["body"], decoder?: (body: Buffer) => unknown }} format a built-in format or a schema,
-   *   or else the program's own decoder
+   * @param {{ body?: QueueOptions["body"], decoder?: (body: Buffer) => unknown, inbox?: unknown, inboxId?: unknown }} options
+   *   body is a built-in format or a schema, and decoder the program's own function instead
    * @param {Function} handle the program's function
    * @param {{ batch?: number, request?: boolean }} settings of the queue; with request, callers wait for a reply
    * @param {Middleware[]} middleware
    */
-  constructor(format, handle, settings, middleware) {
-    if (format.body && format.decoder) throw new TypeError("give either body or decoder");
-    this.#decode = format.decoder ? ownDecoder(format.decoder) : decoder(format.body);
+  constructor(options, handle, settings, middleware) {
+    if (options.body && options.decoder) throw new TypeError("give either body or decoder");
+    this.#decode = options.decoder ? ownDecoder(options.decoder) : decoder(options.body);
+    this.#inInbox = Inbox.runner(options.inbox, options.inboxId);
+    this.hasInbox = Boolean(this.#inInbox);
     this.#handle = handle;
     this.#settings = settings;
     this.#middleware = middleware;
@@ -88,6 +92,14 @@ class Handler {
    */
   async #callFunction(bodies, messages) {
     const handle = this.#handle; // so that it is not called as a method of this object
+    if (this.#inInbox) {
+      await this.#inInbox(bodies[0], messages[0], async (transaction) => {
+        const value = await handle(transaction, bodies[0], messages[0]);
+        if (isError(value)) throw value;
+        refuseUnfinishedWork(value);
+      });
+      return [{ status: "fulfilled", value: undefined }];
+    }
     if (!this.#settings.batch) {
       const value = await handle(bodies[0], messages[0]);
       if (isError(value)) throw value; // so that middleware sees it
@@ -110,9 +122,7 @@ class Handler {
     const published = ReceivedMessage.takePublished(message);
     if (value === undefined) return { verdict: "done", published };
     if (isError(value)) return failed(value);
-    if (types.isGeneratorObject(value) || isObservable(value)) {
-      throw new TypeError("the handler has returned a generator or an Observable, so its work is not done: return a promise");
-    }
+    refuseUnfinishedWork(value);
     return this.#settings.request ? { verdict: "done", published, reply: encode(value) } : { verdict: "done", published };
   }
 }
@@ -127,9 +137,12 @@ function unwrapSettled(entry) {
   return entry?.status === "fulfilled" && "value" in entry ? entry.value : entry;
 }
 
-/** @param {any} value */
-function isObservable(value) {
-  return typeof value?.subscribe === "function" && typeof value.pipe === "function";
+/** @param {any} value what a handler has returned */
+function refuseUnfinishedWork(value) {
+  const isObservable = typeof value?.subscribe === "function" && typeof value.pipe === "function";
+  if (isObservable || types.isGeneratorObject(value)) {
+    throw new TypeError("the handler has returned a generator or an Observable, so its work is not done: return a promise");
+  }
 }
 
 module.exports = { Handler };

@@ -13,12 +13,16 @@ class ReceivedMessage {
   #callId;
   /** @type {Result["published"] | undefined} what publish has collected; undefined once the handler has ended */
   #published = [];
+  #isInsideInbox = false;
+  #testTransaction;
 
   /**
    * @param {Record<string, any>} request the message, as the holdfast binary has sent it
    * @param {AbortController} cancellation
+   * @param {unknown} [testTransaction] the transaction that app.test has got for the Inbox
    */
-  constructor(request, cancellation) {
+  constructor(request, cancellation, testTransaction) {
+    this.#testTransaction = testTransaction;
     this.#cancellation = cancellation;
     this.#callId = request.id;
     this.body = Buffer.from(request.body, "base64");
@@ -54,6 +58,12 @@ class ReceivedMessage {
   /** @type {Message["publish"]} */
   publish = (body, options) => {
     if (!this.#published) throw new Error("the handler of this message has ended, so it can publish no more");
+    if (this.#isInsideInbox) {
+      throw new Error(
+        "message.publish would send only after the inbox's commit, and if that failed, the retry would be skipped as a duplicate: " +
+          "call addToOutbox with the handler's transaction",
+      );
+    }
     refuseInOpenTransaction(this);
     this.#published.push(outgoing(body, options));
   };
@@ -64,6 +74,21 @@ class ReceivedMessage {
    */
   static callIdOf(message) {
     return #callId in message ? message.#callId : undefined;
+  }
+
+  /** @type {(message: Message) => any} */
+  static testTransactionOf(message) {
+    return /** @type {ReceivedMessage} */ (message).#testTransaction;
+  }
+
+  /**
+   * Runs work, and refuses publish meanwhile.
+   * @type {(message: Message, work: () => Promise<void>) => Promise<void>}
+   */
+  static async insideInbox(message, work) {
+    const received = /** @type {ReceivedMessage} */ (message);
+    received.#isInsideInbox = true;
+    await work().finally(() => (received.#isInsideInbox = false));
   }
 
   /**

@@ -8,6 +8,7 @@
 const { Logger } = require("@nestjs/common");
 const { Server, Transport } = require("@nestjs/microservices");
 const { App } = require("./app");
+const { Inbox } = require("./inbox");
 const { deserializedEvent, kafkaEvent, queueEvent } = require("./nestjs-events");
 const { observeExceptions } = require("./nestjs-failures");
 const { Request } = require("./nestjs-requests");
@@ -41,6 +42,7 @@ const noRepliesOnKafka = "requests beside events are answered only on RabbitMQ";
 // HoldfastServer replaces Transport.RMQ if its options have queue, and Transport.KAFKA if they have groupId.
 class HoldfastServer extends Server {
   #app;
+  #inInbox;
   #lifetime;
   #settlements;
   #logger = new Logger("Holdfast");
@@ -66,7 +68,8 @@ class HoldfastServer extends Server {
     lifetimes.set(app, this.#lifetime);
 
     // "-server" is what NestJS appends to the group's name, so a service that switches to Holdfast keeps its offsets.
-    const { queue, groupId, postfixId = "-server", serializer, deserializer, noAck, ...settings } = options;
+    const { queue, groupId, postfixId = "-server", serializer, deserializer, noAck, inbox, inboxId, ...settings } = options;
+    this.#inInbox = Inbox.runner(inbox, inboxId);
     this.#settlements = new Settlements(noAck ?? undefined, app, this.#logger);
     this.initializeSerializer({ serializer });
     this.transportId = queue ? Transport.RMQ : Transport.KAFKA;
@@ -167,7 +170,11 @@ class HoldfastServer extends Server {
       if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${whyUnanswerable}`);
     }
     if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(event.pattern.slice(0, maxQuotedLength))}`);
-    return this.#settlements.handle(handler, event, message);
+    if (!this.#inInbox) return this.#settlements.handle(handler, event, message);
+    return this.#inInbox(event.data, message, (transaction) => {
+      Object.assign(event.context, { transaction });
+      return this.#settlements.handle(handler, event, message);
+    });
   }
 
   /**

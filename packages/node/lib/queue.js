@@ -46,7 +46,7 @@ class Queue {
    * Adds a handler, and merges its settings into those of the queue.
    * @type {(options: Record<string, any>, handle: Function) => void}
    */
-  add({ type, body, decoder, ...settings }, handle) {
+  add({ type, body, decoder, inbox, inboxId, ...settings }, handle) {
     if (type !== undefined && typeof type !== "string") throw new TypeError("type must be a string");
     if (this.#handlers.has(type)) throw new Error(`the queue ${this.name} has a handler${type === undefined ? "" : ` for the type ${type}`} already`);
     const hasBatches = settings.batch || this.settings.batch;
@@ -54,10 +54,13 @@ class Queue {
     if (hasBatches && routesByType) {
       throw new Error(`a batch mixes types, so the queue ${this.name} cannot have both batch and type`);
     }
+    const hasInbox = inbox !== undefined || this.#handlers.values().some((handler) => handler.hasInbox);
+    if (hasInbox && hasBatches) throw new Error(`an inbox gives each message its own transaction, so ${this.name} cannot have batch: raise its concurrency instead`);
+    if (hasInbox && (settings.request || this.settings.request)) throw new Error(`an inbox skips a duplicate, whose caller would get no reply, so ${this.name} cannot have request`);
     const entries = snakeCaseEntries(settings);
     const conflict = entries.find(([name, value]) => name in this.settings && !isDeepStrictEqual(this.settings[name], value));
     if (conflict) throw new Error(`the handlers of the queue ${this.name} disagree on ${conflict[0]}: set it once`);
-    this.#handlers.set(type, new Handler({ body, decoder }, handle, this.settings, this.#hooks.middleware));
+    this.#handlers.set(type, new Handler({ body, decoder, inbox, inboxId }, handle, this.settings, this.#hooks.middleware));
     Object.assign(this.settings, Object.fromEntries(entries));
   }
 

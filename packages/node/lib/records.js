@@ -140,6 +140,11 @@ function runAgain(message) {
   runningAgain.add(message);
 }
 
+/** @param {Message} message */
+function isRunningAgain(message) {
+  return runningAgain.has(message);
+}
+
 /**
  * Notes the database's answer to once, and returns what the handler is told.
  * @param {unknown} given a message or an id
@@ -213,4 +218,4 @@ class UncommittedRecords {
   }
 }
 
-module.exports = { UncommittedRecords, beginInboxUse, inboxUseOf, noteAnswer, refuseInOpenTransaction, runAgain };
+module.exports = { UncommittedRecords, beginInboxUse, inboxUseOf, isRunningAgain, noteAnswer, refuseInOpenTransaction, runAgain };

@@ -82,7 +82,7 @@ async function write(transaction, statement) {
 function inboxId(message) {
   const id = typeof message === "object" && !bytesOf(message) ? message?.id : message;
   const text = asKey("the id", id ?? "");
-  if (text === "") throw new Park("the message has no id for the inbox: let its producer set one, or give once an id from the body");
+  if (text === "") throw new Park("the message has no id for the inbox: let its producer set one, or take an id from the body");
   if (Number.isInteger(id) && !Number.isSafeInteger(id)) {
     throw new TypeError("the id is too large for a number, so other ids may be rounded to it: give a string or a BigInt");
   }
@@ -106,7 +106,7 @@ function outboxArgument([name, value]) {
 const unmigratedErrors = [
   /schema "\w+" does not exist/,
   /\.once\((unknown|text|character varying), (unknown|text|character varying|smallint|integer|bigint|uuid)[,)]/,
-  /_once(_from_v4)? does not exist/,
+  /_(once|once_from_v4|savepoint) does not exist/,
 ];
 
 // The database's error for an id from another place, within whatever a library adds to it.
@@ -182,4 +182,4 @@ async function addToOutbox(transaction, destination, key, body, { schema = "hold
   return String(id);
 }
 
-module.exports = { addToOutbox, once };
+module.exports = { addToOutbox, checkedIdentifier, inboxId, once, record, throwVerdict };

@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import Any, Unpack
 
 from ._binary import Command
-from ._handler import Decoder
+from ._handler import Decoder, InboxId
 from ._health import Health
 from ._hooks import Hook, Hooks, Middleware, call_hook
+from ._inbox import Inbox
 from ._log import default_to_json
 from ._message import Parked, Publication
 from ._protocol import settings_line
@@ -73,7 +74,16 @@ class App:
         if flags.get("log") == "json":
             default_to_json()
 
-    def handler[F: Callable[..., Any]](self, queue: str, *, type: str | None = None, decoder: Decoder | None = None, **settings: Unpack[QueueSettings]) -> Callable[[F], F]:
+    def handler[F: Callable[..., Any]](
+        self,
+        queue: str,
+        *,
+        type: str | None = None,
+        decoder: Decoder | None = None,
+        inbox: Inbox | None = None,
+        inbox_id: InboxId | None = None,
+        **settings: Unpack[QueueSettings],
+    ) -> Callable[[F], F]:
         """Registers a function (body) or (body, message), for one type of message or for all others.
 
         type matches a message's type, or else its key. A message that matches no handler is parked. settings are those
@@ -83,6 +93,10 @@ class App:
         parsed as JSON. A body that does not fit is malformed. decoder is a plain function that makes the body from bytes
         instead. Its errors mean malformed too, except a verdict, ConnectionError or TimeoutError. A Kafka tombstone
         skips it, and arrives as None.
+
+        With an Inbox, the function takes (transaction, body) or (transaction, body, message), and each message takes
+        effect once. inbox_id is a function (body) or (body, message) that returns the id to use instead of the message's
+        own. Include the kind of event in it. A queue with an inbox cannot have batch or request.
 
         A queue with batch has one handler, without a type, which gets lists. An exception fails the whole batch. To
         fail only some messages, return a list with an entry for each, in which an exception fails that one. With
@@ -98,7 +112,7 @@ class App:
         def register(function: F) -> F:
             self._refuse_if_running("handlers")
             entry = self._queues.get(queue) or Queue(queue)
-            entry.add(function, message_type, decoder, settings)
+            entry.add(function, message_type, decoder, settings, inbox, inbox_id)
             self._queues[queue] = entry  # only now, so that a refused handler leaves no empty queue behind
             return function
 
@@ -226,6 +240,9 @@ class App:
 
         Give the message's past as attempt and lap. The test assumes that other messages succeed, that the health check
         passes, and that the broker takes what is published. Middleware and after_message run, but the timeout does not apply.
+
+        An Inbox commits, unless it is inside Django's TestCase, its sessionmaker is bound to a connection with an open
+        transaction, or you pass such a connection as transaction. It then uses a savepoint, and your test rolls back.
         """
         return self._new_test(queue, body, fields).run_blocking()
 

@@ -126,12 +126,34 @@ class Call:
                 await self._call_inside_middleware(middleware[1:])
 
     async def _call_async(self) -> None:
-        if bodies := self._decode_bodies():
-            self._store_results(bodies, await self._handler.function(*self._handler.arguments(bodies)))
+        handler = self._handler
+        if not (bodies := self._decode_bodies()):
+            return
+        if handler.inbox is None:
+            self._store_results(bodies, await handler.function(*handler.arguments(bodies)))
+            return
+
+        async def work(transaction: Any) -> None:
+            _raise_unless_done(await handler.function(transaction, *handler.arguments(bodies)))
+
+        ((message, body),) = bodies.items()
+        await handler.inbox._handle_async(message, handler.inbox_id(body, message), work)
+        self._store_results(bodies, None)
 
     def _call_plain(self) -> None:
-        if bodies := self._decode_bodies():
-            self._store_results(bodies, self._handler.function(*self._handler.arguments(bodies)))
+        handler = self._handler
+        if not (bodies := self._decode_bodies()):
+            return
+        if handler.inbox is None:
+            self._store_results(bodies, handler.function(*handler.arguments(bodies)))
+            return
+
+        def work(transaction: Any) -> None:
+            _raise_unless_done(handler.function(transaction, *handler.arguments(bodies)))
+
+        ((message, body),) = bodies.items()
+        handler.inbox._handle(message, handler.inbox_id(body, message), work)
+        self._store_results(bodies, None)
 
     async def _call_in_thread(self) -> None:
         self._awaits_thread = True
@@ -212,6 +234,14 @@ class Call:
         """Returns the message's result, and ends its publishing."""
         message._take_published()
         return self._undecoded.get(message) or self._results.get(message) or failed(RuntimeError("the handler has not run to its end"))
+
+
+def _raise_unless_done(value: Any) -> None:
+    """Raises if what a handler has returned is a failure, so that the inbox does not commit."""
+    _refuse_unfinished_work(value)
+    is_error_class = isinstance(value, type) and issubclass(value, BaseException)
+    if is_error_class or isinstance(value, BaseException):
+        raise value
 
 
 def _refuse_unfinished_work(value: object) -> None:

@@ -20,6 +20,7 @@ Statement = tuple[str, dict[str, Any]]
 
 _VERSION: Statement = ("SELECT version()", {})
 _TRIVIAL_QUERY: Statement = ("SELECT 1", {})
+_TRUE = (1, b"1")  # True equals 1, and some drivers give bytes
 
 # By Django's vendor, or the name of SQLAlchemy's dialect.
 _is_mysql_by_name = {"mysql": True, "mariadb": True, "postgresql": False}
@@ -35,7 +36,7 @@ def is_sqlalchemy(transaction: Any) -> bool:
     return hasattr(transaction, "scalar")
 
 
-def _is_async(transaction: Any) -> bool:
+def is_async(transaction: Any) -> bool:
     # SQLAlchemy's async classes have an async execute. Some drivers execute only on a cursor, but have an async commit.
     if hasattr(transaction, "fetchval"):  # asyncpg
         return True
@@ -46,7 +47,7 @@ def is_mysql(transaction: Any) -> bool:
     """Returns True for MySQL and MariaDB, and False for PostgreSQL. It raises TypeError for an async connection, and
     for a database without version().
     """
-    if _is_async(transaction):
+    if is_async(transaction):
         raise TypeError("this connection is async: await once_async or add_to_outbox_async")
     known = _is_mysql_if_known(transaction)
     if known is not None:
@@ -182,3 +183,37 @@ async def select_async(transaction: Any, statement: Statement) -> Any:
             while await cursor.nextset():
                 pass
         return _first_column(row)
+
+
+def execute(transaction: Any, sql: str) -> None:
+    """Runs a statement without parameters and without rows."""
+    if is_sqlalchemy(transaction):
+        transaction.execute(*_for_sqlalchemy((sql, {}))).close()
+        return
+    with closing(transaction.cursor()) as cursor:
+        cursor.execute(sql)
+
+
+async def execute_async(transaction: Any, sql: str) -> None:
+    """Like execute, for an async client."""
+    if is_sqlalchemy(transaction):
+        await transaction.execute(*_for_sqlalchemy((sql, {})))
+    elif hasattr(transaction, "fetchval"):  # asyncpg
+        await transaction.execute(sql)
+    else:
+        opened = transaction.cursor()
+        async with opened if hasattr(opened, "__aenter__") else await opened as cursor:
+            await cursor.execute(sql)
+
+
+def has_row(transaction: Any, query: Statement) -> bool:
+    return select(transaction, _exists(query)) in _TRUE
+
+
+async def has_row_async(transaction: Any, query: Statement) -> bool:
+    return await select_async(transaction, _exists(query)) in _TRUE
+
+
+def _exists(query: Statement) -> Statement:
+    sql, values = query
+    return f"SELECT EXISTS ({sql}) AS found", values

@@ -1,6 +1,7 @@
 """Incoming and outgoing messages."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Unpack
 
@@ -74,6 +75,10 @@ class Message:
     _run_again: bool = field(default=False, init=False, repr=False)
     # The type that the inbox compares, which the binary chooses. None if a test has made the message.
     _inbox_type: str | None = field(default=None, init=False, repr=False)
+    _is_inside_inbox: bool = field(default=False, init=False, repr=False)
+    # It comes from app.test, which may have got the test's own transaction for the Inbox.
+    _in_test: bool = field(default=False, init=False, repr=False)
+    _test_transaction: Any = field(default=None, init=False, repr=False)
 
     def publish(
         self,
@@ -104,10 +109,15 @@ class Message:
         durable, such as pika's by default, also transient_queue=True. A consumer on NestJS's own transport drops a message
         unless its body is {"pattern": …, "data": …}.
 
-        Inside a transaction in which `once` has called the message new, use add_to_outbox instead.
+        In a handler with an Inbox, and inside a transaction in which `once` has called the message new, use add_to_outbox instead.
         """
         if self._published is None:
             raise RuntimeError("the handler of this message has ended, so it can publish no more")
+        if self._is_inside_inbox:
+            raise RuntimeError(
+                "message.publish would send only after the inbox's commit, and if that failed, the retry would be skipped as a duplicate: "
+                "call add_to_outbox with the handler's transaction"
+            )
         if self._writes is not None and self._writes.inbox.has_open_record(self):
             raise RuntimeError(
                 "message.publish would send only after the commit of the inbox's record, and if that failed, the retry would be a duplicate: "
@@ -130,6 +140,14 @@ class Message:
             **declaration,
         )
         self._published.append(publication)
+
+    @contextmanager
+    def _inside_inbox(self) -> Iterator[None]:
+        self._is_inside_inbox = True
+        try:
+            yield
+        finally:
+            self._is_inside_inbox = False
 
     def _take_published(self) -> list[Publication]:
         """Returns what publish has collected, and makes further calls of publish fail."""

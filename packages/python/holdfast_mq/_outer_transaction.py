@@ -36,6 +36,7 @@ class OuterTransaction:
 
     def __init__(self, session: Any) -> None:
         self.session = session
+        self.has_session_rolled_back = False
         self._kept: dict[Hashable, _KeptRecord] = {}  # by Write.name, which identifies the row
         # If _begin fails, the with block undoes it. Otherwise pop_all keeps the callbacks for commit or close.
         with ExitStack() as cleanup:
@@ -116,6 +117,7 @@ class OuterTransaction:
         records inside it, so that a batch can fail single messages.
         """
         if self._records.depth < self._session_depth:  # the session's own savepoint has ended
+            self.has_session_rolled_back = True
             for kept in self._kept.values():
                 kept.has_seen_rollback = True
         else:

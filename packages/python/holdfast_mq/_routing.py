@@ -4,7 +4,8 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any
 
-from ._handler import Decoder, Handler
+from ._handler import Decoder, Handler, InboxId
+from ._inbox import Inbox
 from ._log import FailureLog
 from ._message import Message
 from ._verdicts import Park
@@ -32,7 +33,7 @@ class Queue:
         self.settings: dict[str, Any] = {}
         self.handlers: dict[str | None, Handler] = {}
 
-    def add(self, function: Callable[..., Any], message_type: str | None, decoder: Decoder | None, settings: Mapping[str, object]) -> None:
+    def add(self, function: Callable[..., Any], message_type: str | None, decoder: Decoder | None, settings: Mapping[str, object], inbox: Inbox | None, inbox_id: InboxId | None) -> None:
         """Adds a handler, and merges its settings into those of the queue."""
         if message_type in self.handlers:
             which = "" if message_type is None else f" for the type {message_type}"
@@ -44,7 +45,12 @@ class Queue:
         merged = self.settings | given
         if merged.get("batch") and (self.handlers or message_type is not None):
             raise ValueError(f"the queue {self.name} has batches, so one handler takes all its types")
-        self.handlers[message_type] = Handler(function, merged, decoder)
+        has_inbox = inbox is not None or any(handler.inbox for handler in self.handlers.values())
+        if has_inbox and merged.get("batch"):
+            raise ValueError(f"an inbox gives each message its own transaction, so {self.name} cannot have batch: raise its concurrency instead")
+        if has_inbox and merged.get("request"):
+            raise ValueError(f"an inbox skips a duplicate, whose caller would get no reply, so {self.name} cannot have request")
+        self.handlers[message_type] = Handler(function, merged, decoder, inbox, inbox_id)
         self.settings = merged
 
     def handler_for(self, message: Message) -> Handler:

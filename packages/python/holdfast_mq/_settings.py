@@ -41,7 +41,7 @@ class StoreSettings(TypedDict, total=False):
     strict: Texts | None  # for these exchanges, rows wait even for a failed row that they have overtaken before
     optional: Texts | None  # for these exchanges, a row that no queue takes counts as published
     declare: bool | None
-    prune: str | Texts | None  # prunes the inbox's records of these names, which the handlers give to `once`
+    prune: str | Texts | None  # prunes the inbox's records of these names, which the handlers give to Inbox or `once`
     prune_queues: Texts | None  # the queues of other programs that use one of those names
     prune_keep: Duration | None
 

@@ -41,7 +41,8 @@ class OutboxOptions(TypedDict, total=False):
 
 
 def once(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast", done_at_commit: bool = False) -> bool:
-    """Records a message, or an id, in the inbox, and returns True if it is new.
+    """Records a message, or an id, in the inbox, and returns True if it is new. Prefer an Inbox, which ends the
+    transaction itself and has none of the limits below.
 
     transaction is a connection of Django or of a driver, or a session or connection of SQLAlchemy. With
     SQLAlchemy, prefer the session of atomic_session.
@@ -170,7 +171,7 @@ def _inbox_id(message: Message | str | bytes) -> Any:
     message_id = message.id if isinstance(message, Message) else message
     id_text = as_key("the id", message_id)
     if not id_text:
-        raise Park("the message has no id for the inbox: let its producer set one, or give once an id from the body")
+        raise Park("the message has no id for the inbox: let its producer set one, or take an id from the body")
     # Bytes are recorded as their text. The database driver converts any other type itself, so that the id is spelled as
     # in the existing records.
     return id_text if isinstance(message_id, BYTES) else message_id

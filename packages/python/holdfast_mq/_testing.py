@@ -34,7 +34,11 @@ _hook_threads = Threads()
 def new_message(queue: str, body: object, fields: dict[str, Any]) -> Message:
     content, content_type = encode(body)
     fields = {"id": str(uuid4()), "content_type": content_type, **fields}
-    return Message(body=content, queue=queue, **fields)
+    transaction = fields.pop("transaction", None)
+    message = Message(body=content, queue=queue, **fields)
+    message._in_test = True
+    message._test_transaction = transaction
+    return message
 
 
 @dataclasses.dataclass

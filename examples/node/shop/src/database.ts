@@ -1,5 +1,6 @@
 import { Injectable, Logger } from "@nestjs/common";
-import { Pool, type PoolClient } from "pg";
+import { Inbox } from "holdfast-mq";
+import { Pool } from "pg";
 
 @Injectable()
 export class Database {
@@ -10,26 +11,14 @@ export class Database {
     query_timeout: 30_000, // the client gives up a silent connection
   });
 
+  readonly inbox = new Inbox("billing", this.pool);
+
   constructor() {
-    const warn = (error: Error) => Logger.warn(error.message); // without a listener, a lost connection ends the process
-    this.pool.on("error", warn).on("connect", (client) => client.on("error", warn));
+    this.pool.on("error", (error) => Logger.warn(error.message)); // without a listener, a lost connection ends the process
   }
 
   async ping(): Promise<void> {
     await this.pool.query("SELECT 1");
-  }
-
-  async transaction(work: (db: PoolClient) => Promise<void>): Promise<void> {
-    const db = await this.pool.connect();
-    try {
-      await db.query("BEGIN");
-      await work(db);
-      await db.query("COMMIT");
-    } catch (error) {
-      db.release(true); // closes the connection, which rolls back
-      throw error;
-    }
-    db.release();
   }
 
   // NestJS calls onModuleDestroy while handlers still run, and this hook after them.

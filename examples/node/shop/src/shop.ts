@@ -25,7 +25,15 @@ class ShopModule {
 export async function createShop(): Promise<INestApplication> {
   const nest = await NestFactory.create(ShopModule);
   nest.useGlobalPipes(new ValidationPipe({ whitelist: true }));
-  const strategy = new HoldfastServer(nest.get(App), { queue: "shop/events", declare: true, bind: ["shop=#"], concurrency: 8 });
+  const strategy = new HoldfastServer(nest.get(App), {
+    queue: "shop/events",
+    declare: true,
+    bind: ["shop=#"],
+    concurrency: 8,
+    inbox: nest.get(Database).inbox,
+    // An id from the body also catches a customer who has clicked twice. The type tells an order's events apart.
+    inboxId: (order, message) => `${order?.id}/${message.type}`,
+  });
   nest.connectMicroservice({ strategy }, { inheritAppConfig: true });
   return nest.init();
 }

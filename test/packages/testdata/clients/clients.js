@@ -1,6 +1,4 @@
-// Opens each client that the manual names. transaction runs a function, and bill runs the client's sample.
-/* eslint-disable no-unused-vars -- the samples use them */
-/* global transaction -- the samples define it */
+// Opens each client that the manual names. transaction runs a function, and bill uses once as 0.0.10's manual did.
 const { addToOutbox, once } = require("holdfast-mq");
 
 const url = new URL(process.env.DATABASE_URL);
@@ -16,29 +14,62 @@ async function connect() {
 }
 
 function postgresTransactions(pool) {
-  // sample: pool.connect()
-  return transaction;
+  return async (work) => {
+    const db = await pool.connect();
+    db.on("error", console.error); // the pool listens only to its idle connections
+    try {
+      await db.query("BEGIN");
+      await work(db);
+      await db.query("COMMIT");
+    } catch (error) {
+      db.release(true); // closes the connection, which rolls back
+      throw error;
+    }
+    db.off("error", console.error);
+    db.release();
+  };
 }
 
 function mySQLTransactions(pool) {
   return async (work) => {
-    // body of: function transactionOnMySQL(
+    const db = await pool.getConnection();
+    db.on("error", console.error);
+    try {
+      await db.query("BEGIN");
+      await work(db);
+      await db.query("COMMIT");
+    } catch (error) {
+      db.destroy(); // closes the connection, which rolls back
+      throw error;
+    }
+    db.off("error", console.error);
+    db.release();
   };
 }
 
 function ofDriver(pool) {
   const transaction = onMySQL ? mySQLTransactions(pool) : postgresTransactions(pool);
   async function bill(order, message, pay) {
-    // body of: app.handler("shop/billing", { ...fromShop, type: "shop.order.placed" }
+    await transaction(async (db) => {
+      if (await once(db, "billing", message)) {
+        await addToOutbox(db, "payments", "payments.made", order, { orderingKey: order.id });
+        await pay(db, order); // your own changes
+      }
+    });
   }
-  return { execute: (db, sql) => db.query(sql), transaction, bill, close: () => pool.end() };
+  return { database: pool, execute: (db, sql) => db.query(sql), transaction, bill, close: () => pool.end() };
 }
 
 function ofORM(orm, execute, close) {
   async function bill(order, message, pay) {
-    // body of: function billWithORM(
+    await orm.transaction(async (tx) => {
+      if (await once(tx, "billing", message)) {
+        await addToOutbox(tx, "payments", "payments.made", order, { orderingKey: order.id });
+        await pay(tx, order);
+      }
+    });
   }
-  return { outside: orm, execute, transaction: (work) => orm.transaction(work), bill, close };
+  return { database: orm, outside: orm, execute, transaction: (work) => orm.transaction(work), bill, close };
 }
 
 function openPrisma() {
@@ -48,9 +79,15 @@ function openPrisma() {
     : new (require("@prisma/adapter-pg").PrismaPg)(login);
   const prisma = new PrismaClient({ adapter, transactionOptions: { maxWait: 60_000, timeout: 60_000 } });
   async function bill(order, message, pay) {
-    // body of: function billWithPrisma(
+    await prisma.$transaction(async (tx) => {
+      if (await once(tx, "billing", message)) {
+        await addToOutbox(tx, "payments", "payments.made", order, { orderingKey: order.id });
+        await pay(tx, order);
+      }
+      await tx.$executeRawUnsafe(onMySQL ? "CALL holdfast_check_transaction(TRUE)" : "SELECT 1");
+    });
   }
-  return { outside: prisma, execute: (tx, sql) => tx.$executeRawUnsafe(sql), transaction: (work) => prisma.$transaction(work), bill, close: () => prisma.$disconnect() };
+  return { database: prisma, outside: prisma, execute: (tx, sql) => tx.$executeRawUnsafe(sql), transaction: (work) => prisma.$transaction(work), bill, close: () => prisma.$disconnect() };
 }
 
 // Follows the recipe for the procedures, with the client that cannot read their rows.
@@ -113,4 +150,4 @@ const clients = {
   },
 };
 
-module.exports = { clients, connect, onMySQL };
+module.exports = { clients, connect, login, onMySQL };

@@ -1,5 +1,4 @@
-"""Each client that the manual names: bill runs its sample, or the same calls with await, and execute runs a statement."""
-# ruff: noqa: F401, F841 (the samples use them)
+"""Each client that the manual names: bill uses once as 0.0.10's manual did, and execute runs a statement."""
 
 import inspect
 import os
@@ -62,8 +61,10 @@ def open_django(around):
     from django.db import close_old_connections, connection, transaction
 
     def bill(order, message, pay):
-        # body of: def bill_with_django(
-        return
+        with transaction.atomic():
+            if once(connection, "billing", message):
+                add_to_outbox(connection, "payments", "payments.made", order, ordering_key=order.id)
+                pay(connection, order)
 
     def execute(db, statement):
         with around(transaction):
@@ -82,8 +83,10 @@ def open_sqlalchemy(driver, *, is_atomic=False):
     Session = orm.sessionmaker(create_engine(url_for(driver)))
 
     def bill(order, message, pay):
-        # body of: def bill(
-        return
+        with atomic_session(Session) as session:
+            if once(session, "billing", message):
+                pay(session, order)    # your own changes
+                add_to_outbox(session, "payments", "payments.made", order, ordering_key=order.id)
 
     def bill_in_own_transaction(order, message, pay):
         with Session.begin() as session:
@@ -116,7 +119,11 @@ def open_sqlalchemy_async(driver, *, is_atomic=False):
 def open_postgres_driver(name):
     def bill(order, message, pay):
         db = __import__(name).connect(URL.geturl())
-        # body of: def bill_on_postgres(
+        with db, db.cursor() as cursor:
+            if once(db, "billing", message):
+                add_to_outbox(db, "payments", "payments.made", order, ordering_key=order.id)
+                pay(db, order)
+            cursor.execute("SELECT 1")  # fails after any error
         db.close()
 
     return Client(bill, by_cursor)
@@ -125,7 +132,13 @@ def open_postgres_driver(name):
 def open_mysql_driver(name, **options):
     def bill(order, message, pay):
         db = __import__(name, fromlist=["connect"]).connect(**LOGIN, **options)
-        # body of: def bill_on_mysql(
+        with db, db.cursor() as cursor:  # closing rolls back
+            cursor.execute("SAVEPOINT billing")
+            if once(db, "billing", message):
+                add_to_outbox(db, "payments", "payments.made", order, ordering_key=order.id)
+                pay(db, order)
+            cursor.execute("RELEASE SAVEPOINT billing")  # fails after a deadlock
+            db.commit()
 
     return Client(bill, by_cursor)
 

@@ -65,8 +65,12 @@ async function deliver(client, name, id) {
   if (fault) assert.match(inspect(hit, { depth: 6 }), words);
 }
 
+async function connectRival() {
+  return (rival = await connect());
+}
+
 async function main() {
-  rival = await connect();
+  await connectRival();
   let open;
   for (const argument of process.argv.slice(2)) {
     console.log(argument);
@@ -81,4 +85,6 @@ async function main() {
   await rival.end();
 }
 
-main();
+if (require.main === module) main();
+
+module.exports = { connectRival, faults };

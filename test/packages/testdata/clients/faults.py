@@ -130,8 +130,9 @@ def deliver(client, name, order_id):
     assert not fault or re.search(words, repr(hits[0]), re.IGNORECASE), hits
 
 
-open_client = cache(lambda name: CLIENTS[name]())
-for argument in sys.argv[1:]:
-    print(argument, flush=True)
-    name, fault, order_id = argument.split("/")
-    deliver(open_client(name), fault, int(order_id))
+if __name__ == "__main__":
+    open_client = cache(lambda name: CLIENTS[name]())
+    for argument in sys.argv[1:]:
+        print(argument, flush=True)
+        name, fault, order_id = argument.split("/")
+        deliver(open_client(name), fault, int(order_id))

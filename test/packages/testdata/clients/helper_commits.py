@@ -1,5 +1,4 @@
-"""The page's handler, whose helper commits and then fails at each first attempt."""
-# ruff: noqa: F401 (the sample uses them)
+"""A handler with once, whose helper commits and then fails at each first attempt."""
 
 from clients import ON_MYSQL, url_for
 from holdfast_mq import App, add_to_outbox, atomic_session, once
@@ -22,7 +21,10 @@ def bill(order: Order, message):
         if message.attempt == 1:
             raise TimeoutError("the tax service is slow")
 
-    # body of: def bill(
+    with atomic_session(Session) as session:
+        if once(session, "billing", message):
+            pay(session, order)    # your own changes
+            add_to_outbox(session, "payments", "payments.made", order, ordering_key=order.id)
     print("billed order", order.id, flush=True)
 
 

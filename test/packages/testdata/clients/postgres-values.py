@@ -12,7 +12,6 @@ from holdfast_mq import (
     Message,
     add_to_outbox,
     add_to_outbox_async,
-    atomic_session,  # noqa: F401 (for the sample)
     once,
     once_async,
 )

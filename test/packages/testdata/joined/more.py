@@ -2,19 +2,18 @@
 # ruff: noqa: F821 (the samples define them)
 
 
-@app.handler("shop/billing", type="shop.order.refunded")
-def refund(order: Order, message: Message) -> None:
-    with atomic_session(Session) as session:
-        if once(session, "billing", message):    # the same queue, so the same name
-            pay_back(session, order)
-            add_to_outbox(session, "payments", "payments.refunded", order, ordering_key=order.id)
+@app.handler("shop/billing", type="shop.order.refunded", inbox=billing)    # the same queue, so the same inbox
+def refund(session, order: Order) -> None:
+    pay_back(session, order)
+    add_to_outbox(session, "payments", "payments.refunded", order, ordering_key=order.id)
 
 
-@app.handler("shop/loyalty", type="shop.order.placed", declare=True, bind=["shop=#"], concurrency=4)
-def reward(order: Order, message: Message) -> None:
-    with atomic_session(Session) as session:
-        if once(session, "loyalty", message):    # another queue, so another name
-            add_points(session, order)
+loyalty = Inbox("loyalty", Session)    # another queue, so another name
+
+
+@app.handler("shop/loyalty", type="shop.order.placed", inbox=loyalty, declare=True, bind=["shop=#"], concurrency=4)
+def reward(session, order: Order) -> None:
+    add_points(session, order)
 
 
 @app.handler("shop/loyalty", type="shop.order.refunded")

@@ -1,11 +1,13 @@
 import type { MySql2Database } from "drizzle-orm/mysql2";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
-import { App, type QueueOptions, addToOutbox, once } from "holdfast-mq";
+import { App, Inbox, type QueueOptions, addToOutbox, once } from "holdfast-mq";
 import { HoldfastServer } from "holdfast-mq/nestjs";
 import type { Knex } from "knex";
-import type { PoolConnection } from "mysql2/promise";
+import type { Pool as MySQLPool, PoolConnection } from "mysql2/promise";
+import type { Pool } from "pg";
+import type { PrismaClient } from "prisma-postgres";
 import type { Sequelize } from "sequelize";
-import type { EntityManager } from "typeorm";
+import type { DataSource, EntityManager } from "typeorm";
 import { z } from "zod";
 
 declare const db: NodePgDatabase;
@@ -29,6 +31,29 @@ void db.transaction((tx) => addToOutbox(tx, "shop", "paid", {}, { headers: { cou
 new HoldfastServer(app, { queue: "f", replyTo: ["replies"], brake_min: 30, serializer: { serialize: (packet) => packet } });
 new HoldfastServer(app, { queue: "f", noAck: false });
 declare const shared: QueueOptions;
+
+declare const pool: Pool;
+declare const poolOfMySQL: MySQLPool;
+declare const prisma: PrismaClient;
+declare const dataSource: DataSource;
+const inbox = new Inbox("billing", pool);
+const paid = (tx: Parameters<typeof addToOutbox>[0]) => addToOutbox(tx, "shop", "paid", {});
+app.handler("h", { inbox, body: z.object({ id: z.int() }), inboxId: (order) => order.id }, (tx, order, message) => paid(tx).then(() => order.id.toFixed() + message.id));
+app.handler("h", { inbox, decoder: (bytes) => bytes.length }, (tx, length) => tx.query(length.toFixed()));
+app.handler("h", { inbox: new Inbox("billing", () => poolOfMySQL) }, (tx) => paid(tx).then(() => tx.threadId));
+app.handler("h", { inbox: new Inbox("billing", prisma) }, (tx) => paid(tx).then(() => tx.payment.count()));
+app.handler("h", { inbox: new Inbox("billing", dataSource) }, (tx) => paid(tx).then(() => tx.queryRunner));
+app.handler("h", { inbox: new Inbox("billing", sequelize) }, (tx) => paid(tx).then(() => tx.afterCommit));
+app.handler("h", { inbox: new Inbox("billing", knex) }, (tx) => paid(tx).then(() => tx.isCompleted()));
+app.handler("h", { inbox: new Inbox("billing", db) }, (tx) => paid(tx).then(() => tx.setTransaction));
+new HoldfastServer(app, { queue: "f", inbox, inboxId: (order) => order.id });
+
+// @ts-expect-error the transaction comes first
+app.handler("h", { inbox, body: "text" }, (text) => text.trim());
+// @ts-expect-error a transaction of Knex has no such method
+app.handler("h", { inbox: new Inbox("billing", knex) }, (tx) => tx.qurey());
+// @ts-expect-error each message has its own transaction
+app.handler("h", { inbox, batch: 5 }, () => {});
 
 // @ts-expect-error a typo
 app.handler("e", { brake_mni: 30 }, () => {});

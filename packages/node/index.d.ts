@@ -256,6 +256,7 @@ export interface Message {
   /** On Kafka, where the record was first read. */
   readonly partition?: number | undefined;
   readonly offset?: string | undefined;
+  /** Each is text. One that you pass on under its name keeps its bytes or its type, also through the outbox. */
   readonly headers: Readonly<Record<string, string>>;
   readonly trace: Readonly<Record<string, string>>;
   /** Counts from 1. */

@@ -2,6 +2,7 @@
 // The Message that a handler gets. index.d.ts documents its fields.
 
 const { outgoing } = require("./outgoing");
+const { noteReceivedValues } = require("./passed-headers");
 const { setInboxType } = require("./places");
 const { refuseInOpenTransaction, runAgain } = require("./records");
 
@@ -41,6 +42,7 @@ class ReceivedMessage {
     this.partition = request.partition;
     this.offset = request.offset?.toString();
     this.headers = request.headers ?? {};
+    if (request.typed_headers) noteReceivedValues(this.headers, request.typed_headers);
     this.trace = request.trace ?? {};
     this.attempt = request.attempt ?? 1;
     this.lap = request.lap ?? 0; // how often it was held: a long wait that spends no attempt

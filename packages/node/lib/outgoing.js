@@ -2,6 +2,7 @@
 // Checks and encodes a message that the program publishes.
 
 const { encode } = require("./body");
+const { withReceivedValues } = require("./passed-headers");
 const { asKey, asText, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
 
@@ -65,7 +66,7 @@ function outgoing(body, options) {
     message.binaryKey = true;
   }
   message.headers = {};
-  for (const [name, value] of Object.entries(withTrace(options.headers))) setChecked(message.headers, name, value, asText);
+  for (const [name, value] of Object.entries(withTrace(withReceivedValues(options.headers)))) setChecked(message.headers, name, value, asText);
   return message;
 }
 

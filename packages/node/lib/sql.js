@@ -11,6 +11,7 @@ const { types } = require("./builtins");
 const { clientOf } = require("./clients");
 const { guardTransaction, watchRecords } = require("./commits");
 const { callAdd, callOnce, wholeErrorOnMySQL } = require("./mysql");
+const { withReceivedValues } = require("./passed-headers");
 const { placeOf } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
 const { noteAnswer } = require("./records");
@@ -159,7 +160,7 @@ async function addToOutbox(transaction, destination, key, body, { schema = "hold
   if (isBinaryKey(key)) throw new TypeError("key must be text: give the key of a Kafka record as orderingKey");
   const encoded = encode(body);
   // The headers are stored as JSON, which has no bytes.
-  const headers = Object.entries(withTrace(options.headers)).map(([name, value]) => [name, bytesOf(value) ? asText(name, value) : value]);
+  const headers = Object.entries(withTrace(withReceivedValues(options.headers))).map(([name, value]) => [name, bytesOf(value) ? asText(name, value) : value]);
   const entries = snakeCaseEntries({
     ...options,
     destination,

@@ -20,6 +20,7 @@ from ._hooks import ErrorKept, Hooks, Middleware, call_hook, is_async
 from ._inbox_use import Report
 from ._masking import Submit
 from ._message import Message
+from ._passed_headers import headers_of_call
 from ._routing import Queue
 from ._sentry import own_sentry_scope
 from ._trace import continue_trace
@@ -62,8 +63,9 @@ class Call:
         sensitive = bool(self._queue.settings.get("sensitive_keys"))  # the messages may carry secrets
         # The handler may write to the inbox (a table of handled ids) and the outbox (a table of messages to publish).
         # expect_commits collects those writes, and raises if one was silently rolled back.
+        headers = headers_of_call.set(tuple(message.headers for message in self._messages))
         try:
-            with own_sentry_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages, self._writes):
+            with headers, own_sentry_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages, self._writes):
                 await self._call_inside_middleware(loop_middleware)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))

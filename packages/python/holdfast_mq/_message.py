@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Unpack
 
 from ._body import encode
+from ._passed_headers import with_received_values
 from ._settings import Declaration
 from ._text import as_key, as_text, is_binary_key
 from ._trace import with_trace
@@ -105,7 +106,9 @@ class Message:
         If no queue takes it, the attempt has failed. For an event that may have no subscriber, pass mandatory=False.
 
         Bytes and text go as they are, and other bodies as JSON. Keys, ids and headers travel as text, but on Kafka a key
-        may be any bytes. If another client declares the same RabbitMQ queue, pass exact=True, and for a queue that is not
+        may be any bytes, and a received header that you pass on keeps its bytes or its type.
+
+        If another client declares the same RabbitMQ queue, pass exact=True, and for a queue that is not
         durable, such as pika's by default, also transient_queue=True. A consumer on NestJS's own transport drops a message
         unless its body is {"pattern": …, "data": …}.
 
@@ -190,7 +193,7 @@ def new_publication(
         raise TypeError("beside an ordering_key, key must be text")
     content, default_content_type = encode(body)
     # The value None leaves a header out.
-    given = {name: value for name, value in with_trace(headers).items() if value is not None}
+    given = {name: value for name, value in with_trace(with_received_values(headers)).items() if value is not None}
     return Publication(
         body=content,
         exchange=as_text("exchange", exchange),

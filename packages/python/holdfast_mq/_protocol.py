@@ -17,6 +17,7 @@ from ._errors import MAX_CAUSES, error_text, program_traceback, traceback_text
 from ._http import http_answer
 from ._inbox_use import Report
 from ._message import Message, Parked, Publication
+from ._passed_headers import ReceivedHeaders
 from ._settings import StoreSettings
 from ._verdicts import Result, Verdict, deciding_error
 
@@ -46,6 +47,8 @@ def settings_line(queues: dict[str, dict[str, Any]], store: StoreSettings | None
 def read_message(request: dict[str, Any]) -> Message:
     """Reads a message. In the line, "id" names this delivery, and "message_id" is the message's own id."""
     copied = {name: value for name, value in request.items() if name in _COPIED_FIELDS}
+    if values := request.get("typed_headers"):
+        copied["headers"] = ReceivedHeaders(request["headers"], values)
     message = Message(id=request.get("message_id", ""), body=b64decode(request["body"]), **copied)
     message._run_again = request.get("run_again", False)
     message._inbox_type = request.get("inbox_type", "")

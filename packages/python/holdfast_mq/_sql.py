@@ -19,6 +19,7 @@ from ._commits import Record, Write
 from ._inbox_call import WHOLE_ERROR, InboxCall, hold_for
 from ._message import Message
 from ._outer_transaction import outer_transaction_of, run_async
+from ._passed_headers import with_received_values
 from ._places import place_of
 from ._text import BYTES, as_key, as_text, is_binary_key
 from ._trace import with_trace
@@ -195,7 +196,7 @@ def _add_statement(mysql: bool, schema: str, destination: str, key: str, body: o
     }
     # An option may replace content_type. The headers follow below, because they get the current trace and become JSON.
     values |= {name: _argument(name, value) for name, value in options.items() if value is not None and name != "headers"}
-    if headers := with_trace(options.get("headers")):
+    if headers := with_trace(with_received_values(options.get("headers"))):
         values["headers"] = json.dumps(headers, default=lambda value: as_text("a header", value))
     if mysql:
         # MySQL gets its times in ISO 8601 with an offset. astimezone gives a naive datetime that of the local zone.

@@ -83,6 +83,11 @@ const encodedHeadersRoom = 1 << 10
 //
 // It leaves out Holdfast's own headers and RabbitMQ's x-death. They record earlier deliveries, which metadataOf covers.
 func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataField {
+	return headersWithin(m, carries, encodedHeadersRoom)
+}
+
+// headersWithin is headersOf with another room than encodedHeadersRoom.
+func headersWithin(m *holdfast.Message, carries func(value string) bool, encodedRoom int) []metadataField {
 	var out []metadataField
 	addWithin := func(room *int, name, value string) {
 		if size := len(name) + len(value); size <= *room {
@@ -90,8 +95,8 @@ func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataF
 			*room -= size
 		}
 	}
-	jsonRoom := encodedHeadersRoom
-	binaryRoom := encodedHeadersRoom
+	jsonRoom := encodedRoom
+	binaryRoom := encodedRoom
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 			continue

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/typed"
 )
 
 // maxProducers limits the producers that a [Publisher] keeps open, one for each destination. A worker may take its
@@ -107,6 +108,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, pub
 	source := receivedDigest(received) // the input from which the publications' ids are derived
 	for i, out := range publications {
 		out.MessageID = cmp.Or(out.MessageID, out.derivedID(source, i))
+		out.Headers = withReceivedValues(out.Headers, received)
 		sendCtx, cancel := context.WithTimeout(ctx, publishTimeout)
 		err := p.send(sendCtx, out, func() {})
 		cancel()
@@ -180,6 +182,7 @@ func (out workerPublication) message(trace map[string]string) *holdfast.Message 
 	for name, value := range out.Headers {
 		headers[name] = value
 	}
+	typed.Restore(headers)
 	return &holdfast.Message{
 		ID: out.MessageID, Body: out.Body, Headers: headers, OrderingKey: out.OrderingKey,
 		CorrelationID: out.CorrelationID, ContentType: out.ContentType, Type: out.Type,

@@ -22,6 +22,7 @@ type workerRequest struct {
 	Redelivered     bool              `json:"redelivered"` // by the broker, or for another try
 	Queue           string            `json:"queue"`
 	Headers         map[string]string `json:"headers"`
+	TypedHeaders    map[string]string `json:"typed_headers,omitempty"`
 	Exchange        string            `json:"exchange,omitempty"`
 	Key             string            `json:"key,omitempty"`
 	OrderingKey     string            `json:"ordering_key,omitempty"`
@@ -44,7 +45,7 @@ type workerRequest struct {
 func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 	req := workerRequest{
 		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1, OrderingKey: m.OrderingKey,
-		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
+		Queue: m.Origin.Queue, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
 		MessageID: textMessageID(m), CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),
 		InboxType: inboxTypeOf(m),
@@ -61,9 +62,7 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 			req.Offset = &position.Offset
 		}
 	}
-	for _, h := range headersOf(m, anyText) {
-		req.Headers[h.name] = h.value
-	}
+	req.Headers, req.TypedHeaders = workerHeaders(m)
 	return req
 }
 

@@ -40,7 +40,7 @@ const handOverTime = 3 * time.Second
 
 func newLaneLeases(r *Relay) *laneLeases {
 	b := brokerOf(r.cfg.Broker)
-	self := store.Relay{ID: b.NewRelayID(), Name: r.cfg.Name, Broker: b, Lease: r.cfg.Lease}
+	self := store.Relay{ID: store.NewID(), Name: r.cfg.Name, Broker: b, Lease: r.cfg.Lease}
 	return &laneLeases{relay: r, self: self, peers: newPeerTracker(self), lanes: map[int]*lane{}}
 }
 

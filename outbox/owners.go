@@ -9,8 +9,6 @@ package outbox
 //   - In a dispute, a relay whose broker owns nothing stands by: it holds no lanes.
 //   - A lane has rows of every destination. So if two brokers both own some, their relays take turns: each hands a
 //     lane over when it finds the other's rows there.
-//   - A relay of release 0.0.9 gives up a share of its lanes for every relay that it sees. So a relay that stands by
-//     hides from such a rival, by staying out of the list of relays.
 //
 // The dispatcher calls [dispatcher.followOwners] after each heartbeat.
 
@@ -107,13 +105,9 @@ func (o *ownership) withhold(destination string, lanes pendingLanes) {
 
 func (o *ownership) standsBy() bool { return o.disputed && !o.ownsAny }
 
-func (o *ownership) hides() bool {
-	return o.standsBy() && slices.ContainsFunc(o.rivals, store.Relay.IgnoresOwners)
-}
-
-// hasRivalOn reports whether a rival publishes to b, and would leave this relay's rows alone.
+// hasRivalOn reports whether a rival publishes to b.
 func (o *ownership) hasRivalOn(b store.Broker) bool {
-	return slices.ContainsFunc(o.rivals, func(r store.Relay) bool { return !r.IgnoresOwners() && r.Broker == b })
+	return slices.ContainsFunc(o.rivals, func(r store.Relay) bool { return r.Broker == b })
 }
 
 // lanesForRivals returns the lanes in which rows wait that a rival can publish.
@@ -124,36 +118,6 @@ func (o *ownership) lanesForRivals() (lanes laneSet) {
 		}
 	}
 	return lanes
-}
-
-// announce sends a heartbeat, and returns all relays, leases and owners. A relay that is not in the list of relays
-// reads them first, and leaves it at that if it must hide.
-func (d *dispatcher) announce(ctx context.Context) (s store.Standing, err error) {
-	if !d.listed {
-		err = d.callStore(ctx, heartbeatCall, func(ctx context.Context) (err error) {
-			s, err = d.cfg.Outbox.Standing(ctx)
-			return err
-		})
-		if err != nil {
-			return s, err
-		}
-		d.leases.peers.observe(s, d.now())
-		d.ownership.observe(s, d.now())
-		if d.ownership.hides() {
-			return s, nil
-		}
-		d.listed = true
-	}
-	return d.leases.heartbeat(ctx)
-}
-
-// hideIfNeeded leaves the list of relays if this relay must hide, once it has given up its lanes.
-func (d *dispatcher) hideIfNeeded(ctx context.Context) {
-	if d.listed && d.ownership.hides() && len(d.leases.lanes) == 0 {
-		const deregister = true
-		d.leases.yield(ctx, nil, deregister)
-		d.listed = false
-	}
 }
 
 // askToOwn brings the next heartbeat forward, which shows whether a rival has come, and then assigns the destination.
@@ -240,9 +204,6 @@ func (o *ownership) reportDispute() {
 		return
 	}
 	rival := fmt.Sprintf("relay %.200q publishes to %s", o.workingRival.Name, o.workingRival.Broker)
-	if o.workingRival.IgnoresOwners() {
-		rival = fmt.Sprintf("relay %.200q, of an older release, publishes all rows to another broker", o.workingRival.Name)
-	}
 	const advice = "Stop the relay that has the wrong broker or the wrong database"
 	if o.standsBy() && !o.reportedStandBy {
 		o.reportedStandBy = true

@@ -1,8 +1,6 @@
 package outbox
 
 import (
-	"context"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -38,23 +36,6 @@ func (b *relayFixture) startOn(is store.Broker) *relayFixture {
 	})
 	b.Cleanup(r.stop)
 	return r
-}
-
-// beatAsOlderRelay sends heartbeats as a relay of release 0.0.9 does, until the function that it returns is called.
-func (b *relayFixture) beatAsOlderRelay(on store.Broker) context.CancelFunc {
-	ctx, stop := context.WithCancel(b.Context())
-	self := store.Relay{ID: on.NewRelayID(), Name: "older", Lease: DefaultRelayLease}
-	go func() {
-		for ticks := time.Tick(time.Second); ctx.Err() == nil; {
-			_, _ = b.rows.Beat(ctx, self)
-			select {
-			case <-ticks:
-			case <-ctx.Done():
-			}
-		}
-	}()
-	synctest.Wait()
-	return stop
 }
 
 func (b *relayFixture) wantSent(want int) {
@@ -200,43 +181,22 @@ var ownerTests = map[string]func(*relayFixture){
 		advanceTime(time.Second)
 		right.wantSent(10)
 	},
-	"a_relay_hides_from_an_older_one_on_another_broker": func(b *relayFixture) {
-		early := b.startOn(laptop)
-		advanceTime(time.Second)
-		stopOlder := b.beatAsOlderRelay(production)
-		advanceTime(2 * time.Second)
-		late := b.startOn(staging)
-		synctest.Wait()
-		b.add("orders", unordered, 100)
-		for range 2 {
-			if s, _ := b.rows.Standing(b.Context()); len(s.Relays) != 1 || len(s.Owners) > 0 || b.rows.holders()[""] != store.Lanes {
-				b.Errorf("the older relay is not alone: %+v", s)
-			}
-			advanceTime(time.Minute)
-		}
-		early.wantSent(0)
-		late.wantReports("of an older release")
-		early.end()
-		stopOlder()
-		advanceTime(time.Minute)
-		late.wantSent(100)
-	},
-	"an_older_relay_on_the_same_broker_is_no_rival": func(b *relayFixture) {
-		b.beatAsOlderRelay(production)
-		r := b.startOn(production)
-		b.add("orders", unordered, 500)
-		advanceTime(time.Minute)
-		if s, _ := b.rows.Standing(b.Context()); s.Owners["orders"] != production || r.relay.Status().Lanes != store.Lanes/2 {
-			b.Errorf("%+v", s)
-		}
-		r.wantReports()
-	},
 	"a_dead_relay_on_another_broker_only_delays": func(b *relayFixture) {
-		b.beatAsOlderRelay(laptop)()
+		_, _ = b.rows.Beat(b.Context(), store.Relay{ID: "killed", Broker: laptop, Lease: DefaultRelayLease})
 		r := b.startOn(production)
 		b.add("orders", unordered, 10)
 		advanceTime(DefaultRelayLease + 3*time.Second)
 		r.wantSent(10)
+		r.wantReports()
+	},
+	"a_stored_row_without_a_broker_is_no_rival": func(b *relayFixture) {
+		_, _ = b.rows.Beat(b.Context(), store.Relay{ID: "left by 0.0.9", Lease: DefaultRelayLease})
+		r := b.startOn(production)
+		b.add("orders", unordered, 500)
+		advanceTime(3 * time.Second)
+		if s, _ := b.rows.Standing(b.Context()); s.Owners["orders"] != production {
+			b.Errorf("%+v", s)
+		}
 		r.wantReports()
 	},
 }
@@ -246,13 +206,5 @@ func TestDestinationsBelongToOneBroker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { run(newRelayFixture(t)) })
 		})
-	}
-}
-
-// Relays of different releases compare these digits, so they must never change.
-func TestRelayIDIsAUUIDWithTheHashesOfItsBroker(t *testing.T) {
-	id := store.Broker{Kind: "RabbitMQ", VirtualHost: "/"}.NewRelayID()
-	if !regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{4}69408a5e$`).MatchString(id) {
-		t.Error(id)
 	}
 }

@@ -74,10 +74,11 @@ func (t *peerTracker) isActive(id string, now time.Duration) bool {
 	return p != nil && p.heartbeatChanged && now-p.since < maxHeartbeatGap
 }
 
-// isRival reports whether a relay is known to publish to another broker than this one.
+// isRival reports whether a relay is known to publish to another broker than this one. That is not known of one
+// that only a lease names.
 func (t *peerTracker) isRival(id string) bool {
 	p := t.peers[id]
-	return p != nil && !p.MayUse(t.self.Broker)
+	return p != nil && p.Broker != store.Broker{} && p.Broker != t.self.Broker
 }
 
 // rivals returns the live relays that publish to another broker.

@@ -190,7 +190,7 @@ type Relay struct {
 	ID   string
 	Name string
 
-	// Broker is where it publishes. It is zero for a relay of release 0.0.9 or older.
+	// Broker is where it publishes. It is zero in a row that release 0.0.9 or an older one has left.
 	Broker Broker
 
 	// Beat is the heartbeat counter, which changes with each [Outbox.Beat] of the relay.

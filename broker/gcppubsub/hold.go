@@ -141,13 +141,9 @@ func (q *holdQueue) Return(due []heldMessage, _ time.Time) (copied []string, err
 func isRecall(m *pubsubpb.PubsubMessage) bool { return m.GetAttributes()[attrRecall] != "" }
 
 // recall makes the consumers release the messages that they have hidden, and gives them a moment for that. Each passes
-// the recall on, and the scan removes it. token is how the scan recognises its own. Consumers of earlier releases know
-// no recalls, so it also looks like a held message that is never due.
+// the recall on, and the scan removes it. token is how the scan recognises its own.
 func (c *conn) recall(ctx context.Context, topic, token string) error {
-	const never = 2 * maxRetention // Pub/Sub drops the message before that
-	err := c.publish(ctx, topic, &pubsubpb.PubsubMessage{Attributes: map[string]string{
-		attrRecall: token, attrWait: strconv.FormatInt(never.Milliseconds(), 10), attrLegacyDue: strconv.FormatInt(time.Now().Add(never).UnixMilli(), 10),
-	}})
+	err := c.publish(ctx, topic, &pubsubpb.PubsubMessage{Attributes: map[string]string{attrRecall: token}})
 	if err == nil {
 		wait.Sleep(ctx, hold.RecallPause/2) // the pollers then pause, and the rest of that pause is for the scan
 	}

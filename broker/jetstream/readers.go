@@ -70,10 +70,9 @@ func (b *Broker) recordedClient(ctx context.Context, c *conn, info *jetstream.Co
 }
 
 // wasReadBySession reports whether a session has used the back consumer. A publisher may create that consumer first,
-// with unreadBackDescription, which a session then replaces. Sessions of older releases leave it, so a delivery counts
-// too.
+// with unreadBackDescription, which a session then replaces.
 func wasReadBySession(back *jetstream.ConsumerInfo) bool {
-	return back != nil && (back.Config.Description != unreadBackDescription || back.Delivered.Consumer > 0)
+	return back != nil && back.Config.Description != unreadBackDescription
 }
 
 // currentClient is recordedClient, but also notices that a service has dropped Holdfast for another client. The

@@ -268,9 +268,7 @@ func headersToText(headers amqp.Table) {
 			headers[name] = strconv.FormatBool(v)
 		}
 	}
-	// The list of truncated headers becomes text too, except on a parked copy, which has a reason and waits for a person.
-	// No service reads that copy, and earlier releases expect a list there.
-	if names, is := headers[headerCut].([]any); is && headers[broker.HeaderReason] == nil {
+	if names, is := headers[headerCut].([]any); is {
 		lines := make([]string, len(names))
 		for i, name := range names {
 			lines[i] = headerText(name)

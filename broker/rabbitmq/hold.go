@@ -246,9 +246,8 @@ func noCaptureWarning(queue string, err error) string {
 // after its first message.
 
 const (
-	// maxHoldPollInterval is the usual bound on the time between two polls of the hold queue. Replicas that run an
-	// earlier release of Holdfast poll every 30 s and give the messages back, which can count towards a delivery limit.
-	// This is shorter, so that between two of their polls a sweep replaces the messages by copies with a count of 0.
+	// maxHoldPollInterval is the usual bound on the time between two polls of the hold queue. So it bounds how long a
+	// consumer overlooks the messages that other replicas have held, or that a reader has given back.
 	maxHoldPollInterval = 20 * time.Second
 
 	// hiddenPollInterval applies while the queue seems empty, but another reader may have its messages unacknowledged.

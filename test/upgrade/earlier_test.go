@@ -243,9 +243,9 @@ func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 				if !found { // f5b250d's version table had another name, and needs the block that renames it
 					rest, found = strings.CutPrefix(script, strings.ReplaceAll(earlier, "holdfast.migrations", "holdfast.holdfast_migrations"))
 				}
-				if !found { // that block does nothing on later tables whose own script lacks it
+				if !found { // that block does nothing on later tables, whose own script lacks it or has another form of it
 					rename := regexp.MustCompile(`(?s)\n-- Rename the version table.*?END \$rename\$;\n`)
-					rest, found = strings.CutPrefix(rename.ReplaceAllString(script, ""), earlier)
+					rest, found = strings.CutPrefix(rename.ReplaceAllString(script, ""), rename.ReplaceAllString(earlier, ""))
 				}
 				if !found {
 					s.t.Fatal("the script does not begin with the earlier one")

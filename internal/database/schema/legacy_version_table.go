@@ -1,8 +1,7 @@
 package schema
 
 // goose lists the applied migrations in a version table. On PostgreSQL, older releases gave that table a name that
-// other migration tools use too. This file renames it to [Set].Versions, and keeps it readable under the former name
-// for older programs that still run.
+// other migration tools use too. This file renames it to [Set].Versions.
 
 import (
 	"context"
@@ -11,13 +10,13 @@ import (
 	"strings"
 )
 
-// Former describes the version table under the name that older programs know. PostgreSQL only.
+// Former describes the version table under the name that older releases gave it. PostgreSQL only.
 type Former struct {
 	// Table is the former name, with its schema. A table of that name may belong to another tool. It is taken for
 	// Holdfast's only if it has goose's column version_id, and another table of the store, named by Beside, exists.
 	Table, Beside string
 
-	// Until is the last version that those programs know.
+	// Until is the last version that those releases know.
 	Until int64
 }
 
@@ -28,25 +27,20 @@ func (s Set) needsRename() string {
 		s.Versions, s.Former.Beside, s.Former.Table)
 }
 
-// renameSQL returns a statement that renames the version table if needed. It then creates an empty table under the
-// former name, from which the renamed one inherits, so that a SELECT on the former name still finds the versions. A
-// view would not do, because goose does not accept one.
+// renameSQL returns a statement that renames the version table if needed.
 func (s Set) renameSQL() string {
 	return fmt.Sprintf(`
--- Rename the version table, if it has its former name. Older services that migrate
--- when they start can still read the versions under that name.
+-- Rename the version table, if it has its former name.
 DO $rename$ BEGIN
-    IF %[1]s THEN
-        ALTER TABLE %[2]s RENAME TO %[3]s;
-        CREATE TABLE %[2]s (LIKE %[4]s);
-        ALTER TABLE %[4]s INHERIT %[2]s;
-        GRANT SELECT ON %[2]s TO PUBLIC;
+    IF %s THEN
+        ALTER TABLE %s RENAME TO %s;
     END IF;
 END $rename$;
-`, s.needsRename(), s.Former.Table, s.Versions[strings.LastIndex(s.Versions, ".")+1:], s.Versions)
+`, s.needsRename(), s.Former.Table, s.Versions[strings.LastIndex(s.Versions, ".")+1:])
 }
 
-// dropVersionsSQL removes the version table, with the parent that renameSQL may have given it.
+// dropVersionsSQL removes the version table, with the empty parent under the former name that releases up to 0.0.10
+// gave it when they renamed it.
 func (s Set) dropVersionsSQL() string {
 	drop := "DROP TABLE IF EXISTS " + s.Versions + ";\n"
 	if s.Former.Table == "" {

@@ -45,7 +45,7 @@ func TestParkWhateverTheBrokerTook(t *testing.T) {
 			"a deep table": {"deep": deep, "short": "kept"},
 		} {
 			got := p.park(s, amqp.Publishing{Headers: headers, Body: []byte(name)})
-			if cut, _ := got.Headers["x-holdfast-cut"].([]any); len(cut) == 0 {
+			if cut, _ := got.Headers["x-holdfast-cut"].(string); cut == "" {
 				p.Errorf("%s: nothing says that headers were cut", name)
 			}
 		}

@@ -56,11 +56,6 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 			if rows := claimAs(t, s, "r", store.Claim{}); len(rows) != 1 || rows[0].Keys[0] != "now" {
 				t.Errorf("claimed %+v, want only the due row", rows)
 			}
-			var version int
-			must(t, p.pool.QueryRow(testContext(t), `SELECT max(version_id) FROM `+p.table("migrations")).Scan(&version))
-			if version < 6 {
-				t.Errorf("their own Migrate finds version %d", version)
-			}
 			if by == "script" {
 				down, err := postgres.Script(p.layout, true)
 				must(t, err)

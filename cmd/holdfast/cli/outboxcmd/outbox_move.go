@@ -90,7 +90,7 @@ func move(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, destinations 
 // case of the kind.
 func checkBroker(b store.Broker, standing store.Standing) (store.Broker, error) {
 	for _, relay := range standing.Relays { // somebody's own driver may name another kind
-		if relay.Broker == b && !relay.IgnoresOwners() {
+		if relay.Broker == b {
 			return b, nil
 		}
 	}
@@ -125,12 +125,7 @@ func awaitRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, to sto
 		}
 		var unaware []string
 		for _, relay := range standing.Running() {
-			switch {
-			case relay.MayUse(to):
-				continue
-			case waited == 0 && relay.IgnoresOwners():
-				r.Warnf("relay %s is of an older release, and goes on taking these rows: stop it", relayName(relay))
-			case waited == 0:
+			if waited == 0 && relay.Broker != to {
 				beatsAtMove[relay.ID] = relay.Beat
 			}
 			if beat, awaited := beatsAtMove[relay.ID]; awaited && relay.Beat < beat+2 {
@@ -166,7 +161,7 @@ func printMoves(r *cmdutil.Runtime, s store.Outbox, standing store.Standing, w s
 	}
 	printed := map[store.Broker]bool{}
 	for _, relay := range standing.Running() {
-		if !relay.IgnoresOwners() && !printed[relay.Broker] {
+		if !printed[relay.Broker] {
 			printed[relay.Broker] = true
 			fmt.Fprintf(r.Stdout, "  or, to publish it to %s, %s\n", render.Printable(relay.Broker.String()), movehint.Step(s, relay.Broker, w.Destination))
 		}

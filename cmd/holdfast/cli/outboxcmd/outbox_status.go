@@ -162,10 +162,7 @@ func printRelays(r *cmdutil.Runtime, status store.Status) {
 	}
 	lanes := lanesByRelay(status.Standing)
 	for _, relay := range status.Relays {
-		where := "on " + render.Printable(relay.Broker.String())
-		if relay.IgnoresOwners() {
-			where = "of an older release"
-		}
+		where := "on " + render.Printable(cmp.Or(relay.Broker.String(), "an unknown broker"))
 		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago, %s\n", relayName(relay), lanes[relay.ID], store.Lanes, render.Age(relay.SeenAt, r.Now()), where)
 	}
 }

@@ -67,9 +67,9 @@ type SiftOptions struct {
 	// the messages later from a database. Other scans save that work.
 	Native bool
 
-	// SkipDueHolds passes over the held messages whose wait is over or nearly so, which consumers are about to send
-	// back to their queue. It matters on Kafka, where a scan hides nothing from consumers, so that such a message would
-	// be sent twice.
+	// SkipDueHolds passes over the held messages whose wait is over or nearly so, if a scan cannot hide them from
+	// whoever is about to return them, as on Kafka and JetStream. A driver never copies those. Without SkipDueHolds it
+	// shows them to pick, and counts a copy to their own queue as done, although they return unchanged.
 	SkipDueHolds bool
 
 	// Exhaustive answers a doubt: a scan that sees fewer messages than Depth has counted may have missed some. A driver

@@ -16,7 +16,8 @@ import (
 // In the last two cases, it returns by itself when its time is over.
 //
 // A running consumer may already have fetched the first message of the hold queue. That one returns when its time is
-// over, or when the consumer stops.
+// over, or when the consumer stops. On Kafka and JetStream, a message whose hold is ending counts as moved, but is left to
+// return by itself.
 func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bounds) (Outcome, error) {
 	if queue == "" {
 		return Outcome{}, errors.New("triage: a resume needs the name of the queue")

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -81,6 +83,12 @@ func headerSize(name string, values []string) (size int) {
 func setSchedule(m outgoing, target string, at time.Time) {
 	m.Header[headerSchedule] = []string{"@at " + at.UTC().Format(time.RFC3339Nano)}
 	m.Header[headerScheduleTarget] = []string{target}
+}
+
+// scheduledTime reads what setSchedule has written. A part of a large message has no time of its own.
+func scheduledTime(m *jetstream.RawStreamMsg) (at time.Time, ok bool) {
+	at, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(firstValue(m.Header, headerSchedule), "@at "))
+	return at, err == nil
 }
 
 // copyIDPrefix begins the ids that we give to copies, as opposed to a producer's.

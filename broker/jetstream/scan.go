@@ -135,12 +135,14 @@ func (b *Broker) Sift(
 	if err != nil {
 		return broker.Sifted{}, err
 	}
+	asked := now() // before the server reads its clock, so that the estimate of its time errs on the late side
 	ranges, err := ref.ranges(ctx, b.names, c)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
 	s := &scanRun{broker: b, conn: c, queue: queue, source: ref.source, Run: sift.Run{Options: opts, Pick: pick}, kind: ref.kind, router: &router{broker: b, conn: c}}
 	for _, seqRange := range ranges {
+		s.clock.set(serverTime(seqRange.stream.CachedInfo().TimeStamp), asked)
 		if over, err := s.scan(ctx, seqRange); over || err != nil {
 			return s.Sum, err
 		}
@@ -182,6 +184,20 @@ type scanRun struct {
 	source   source
 	kind     queueKind
 	router   *router
+	clock    serverClock
+
+	leftToServer int // returning messages that Sum lacks, or counts as copied, and that may still be there
+}
+
+// returnMargin is the time that a scan's copy of a scheduled message may take to reach the server.
+const returnMargin = 2 * time.Second
+
+// isReturning reports whether the server may be moving m to its source by the time a copy arrives. It collects all
+// messages that are due, and then stores their copies without checking that they are still there. See [sift.GiveWay].
+func (s *scanRun) isReturning(m *jetstream.RawStreamMsg) bool {
+	due, hasTime := scheduledTime(m)
+	atServer, _ := s.clock.read(now())
+	return queueRef{kind: s.kind}.scheduled() && hasTime && due.Sub(atServer) < returnMargin
 }
 
 // scan visits each message of a range, and reports whether the scan is over.
@@ -193,6 +209,10 @@ func (s *scanRun) scan(ctx context.Context, seqRange *sequenceRange) (over bool,
 	for raw, err := range seqRange.all(ctx) {
 		// The parts of a large message are stored under the retries' subjects, but are no messages of their own.
 		if err == nil && s.kind == kindRetry && isPart(raw) {
+			continue
+		}
+		if err == nil && s.Options.SkipDueHolds && s.isReturning(raw) {
+			s.leftToServer++
 			continue
 		}
 		if err != nil || mover.Visit(ctx, s.forPick(seqRange, raw), scannedMessage{s, seqRange, raw}) {
@@ -213,7 +233,7 @@ func (s *scanRun) noteUnreadable(ctx context.Context, seqRange *sequenceRange) e
 	if err != nil {
 		return err
 	}
-	kept := s.Sum.Seen - s.Sum.Copied - s.Sum.Dropped
+	kept := s.Sum.Seen - s.Sum.Copied - s.Sum.Dropped + s.leftToServer
 	if counted > kept && seqRange.stream.CachedInfo().State.LastSeq == seqRange.to {
 		s.Sum.Incomplete = fmt.Sprintf("the server counts %s that it cannot read: a file of the stream %s may be damaged",
 			textfmt.Count(counted-kept, "message"), seqRange.streamName())
@@ -290,6 +310,13 @@ func (scanned scannedMessage) Begin(ctx context.Context, action broker.Action) (
 	if err != nil {
 		return nil, err
 	}
+	toOwnQueue := to.Queue == scanned.source.String()
+	if scanned.isReturning(scanned.raw) {
+		if toOwnQueue {
+			scanned.leftToServer++
+		}
+		return nil, sift.GiveWay(toOwnQueue)
+	}
 	setDedupID(copied, stream, scanned.copyID(scanned.seqRange, scanned.raw, copied.Subject))
 	scheduled := queueRef{kind: scanned.kind}.scheduled() // it waits for a retry or in a hold
 	if scheduled && stream == scanned.seqRange.streamName() {
@@ -300,7 +327,7 @@ func (scanned scannedMessage) Begin(ctx context.Context, action broker.Action) (
 		err := outcome()
 		// This error means that replaceScheduled found the original gone: it became due, and the server has moved it to
 		// the source. If the copy was meant for there too, that is as good as a success, with nothing left to remove.
-		if scheduled && to.Queue == scanned.source.String() && isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
+		if scheduled && toOwnQueue && isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
 			return sift.ErrReplaced
 		}
 		return err
@@ -332,13 +359,16 @@ func copyForAction(original *broker.Stored, raw *jetstream.RawStreamMsg, action 
 }
 
 // replaceScheduled makes the server store m and remove the scheduled message in one step, and only if that is still
-// there. A message that becomes due while an operator releases it thus yields one copy, unless the server is already
-// moving it.
+// there. So two scans yield one copy. It does not stop a move that the server has begun: see [scanRun.isReturning].
 func replaceScheduled(m outgoing, scheduled *jetstream.RawStreamMsg) {
 	// Remove the scheduled message, which has a subject of its own.
 	m.Header[headerScheduler] = []string{scheduled.Subject}
 	m.Header[headerScheduleNext] = []string{"purge"}
-	// Refuse m unless that subject still has this message.
+	expectScheduled(m, scheduled)
+}
+
+// expectScheduled makes the server refuse m unless the scheduled message is still there.
+func expectScheduled(m outgoing, scheduled *jetstream.RawStreamMsg) {
 	m.Header[headerExpectSequence] = []string{strconv.FormatUint(scheduled.Sequence, 10)}
 	m.Header[headerExpectSequenceOf] = []string{scheduled.Subject}
 }

@@ -73,7 +73,7 @@ func newSession(ctx context.Context, b *Broker, c *conn, sub broker.Subscription
 	s.goroutines.Go(s.puller.run)
 	s.goroutines.Go(s.maxDeliver.run)
 	s.goroutines.Go(s.renewLoop)    // keeps the ack wait of unsettled deliveries from running out
-	s.goroutines.Go(sweeper{s}.run) // moves the due copies that the server has missed
+	s.goroutines.Go(sweeper{s}.run) // for the due copies that the server has missed
 	return s, nil
 }
 

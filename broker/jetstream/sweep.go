@@ -25,7 +25,7 @@ const (
 	maxSweepBatch = 1000
 )
 
-// sweeper does the moves and removals that the server missed in the work stream, for its session's source.
+// sweeper makes up for the moves and removals that the server missed in the work stream, for its session's source.
 type sweeper struct{ *session }
 
 // run sweeps for as long as the session lasts.
@@ -42,7 +42,7 @@ func (s sweeper) run() {
 	for {
 		if stream, err := s.conn.stream(ctx, s.names().workStream()); err == nil {
 			s.clearSettled(ctx, stream)
-			s.returnOverdue(ctx, stream)
+			s.rescheduleOverdue(ctx, stream)
 		}
 		select {
 		case <-time.After(sweepInterval):
@@ -67,9 +67,12 @@ func (s sweeper) clearSettled(ctx context.Context, stream jetstream.Stream) {
 	_ = acknowledged.clear(ctx) // leftovers only waste space
 }
 
-// returnOverdue moves overdue scheduled messages. A server that has no room for a scheduled message when its time comes
+// rescheduleOverdue reminds the server of overdue messages. A server that has no room for a scheduled message when its time comes
 // does not try again before it is restarted (nats-server 2.15.2).
-func (s sweeper) returnOverdue(ctx context.Context, stream jetstream.Stream) {
+//
+// The sweeper must not move them itself. After a restart many are overdue, and the server is moving them just then, so
+// both copies would run. If it is moving a message that gets a new schedule, that move removes the new one too.
+func (s sweeper) rescheduleOverdue(ctx context.Context, stream jetstream.Stream) {
 	waiting := &sequenceRange{conn: s.conn, stream: stream, filter: s.names().wait(s.source.source, "*", "*"), from: 1, to: stream.CachedInfo().State.LastSeq}
 	after := uint64(0)
 	for range maxSweepBatch {
@@ -78,27 +81,28 @@ func (s sweeper) returnOverdue(ctx context.Context, stream jetstream.Stream) {
 			return
 		}
 		after = m.Sequence
-		due, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(firstValue(m.Header, headerSchedule), "@at "))
-		if err != nil || s.serverTime().Sub(due) < overdueThreshold { // a part of a large message has no time of its own
+		due, hasTime := scheduledTime(m)
+		if !hasTime || s.serverTime().Sub(due) < overdueThreshold {
 			continue
 		}
-		// A wrong last sequence means that the server, or another session, has moved it meanwhile.
-		if err := s.conn.publish(ctx, []outgoing{s.returnedCopy(m)}, waiting.streamName()); err != nil && !isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
+		// A wrong last sequence means that the server has moved it meanwhile, or another session has been here.
+		if err := s.conn.publish(ctx, []outgoing{s.rescheduled(m, due)}, waiting.streamName()); err != nil && !isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
 			return // there is still no room
 		}
 	}
 }
 
-// returnedCopy is a scheduled message as the server would move it.
-func (s sweeper) returnedCopy(m *jetstream.RawStreamMsg) outgoing {
-	back := &nats.Msg{Subject: s.targets.back, Header: nats.Header{}, Data: m.Data}
+// rescheduled returns a message that replaces m, if that is still there. The server keeps one schedule for each subject.
+func (s sweeper) rescheduled(m *jetstream.RawStreamMsg, due time.Time) outgoing {
+	again := &nats.Msg{Subject: m.Subject, Header: nats.Header{}, Data: m.Data}
 	for name, values := range m.Header {
 		if !strings.HasPrefix(name, serverPrefix) {
-			back.Header[name] = values
+			again.Header[name] = values
 		}
 	}
-	replaceScheduled(back, m)
-	return back
+	setSchedule(again, s.targets.back, due)
+	expectScheduled(again, m)
+	return again
 }
 
 // clear removes all messages of a range.

@@ -116,7 +116,7 @@ type scanRun struct {
 	backlog *backlog
 	copies  copyBuilder
 
-	skipDueHolds bool // see leavesToConsumer
+	skipDueHolds bool // see [broker.SiftOptions]
 }
 
 func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) error {
@@ -126,9 +126,11 @@ func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) er
 			return cmp.Or(ctx.Err(), err)
 		}
 		m := s.broker.formats.Attach(r.stored(s.backlog.queue))
-		passOver, err := s.leavesToConsumer(ctx, r, m.Message.Origin.Queue)
-		if err != nil {
-			return err
+		passOver := false
+		if s.skipDueHolds {
+			if passOver, err = s.isReturning(ctx, r, m.Message.Origin.Queue); err != nil {
+				return err
+			}
 		}
 		if !passOver {
 			if scanIsOver := mover.Visit(ctx, m, scannedRecord{s, r, m}); scanIsOver {
@@ -159,19 +161,18 @@ func (s *scanRun) records(ctx context.Context) iter.Seq2[waitingRecord, error] {
 	}
 }
 
-// leavesToConsumer reports whether the scan must pass over r, which failed in queue. With SkipDueHolds it does so for a
-// held record that is nearly due, if the group has members. Otherwise the scan and a consumer could both return the
-// record to its queue.
-func (s *scanRun) leavesToConsumer(ctx context.Context, r waitingRecord, queue string) (bool, error) {
+// isReturning reports whether r, which failed in queue, is a held copy that a consumer is about to run, or is running.
+// It stays in the hold topic until that call has ended. See [sift.GiveWay].
+func (s *scanRun) isReturning(ctx context.Context, r waitingRecord, queue string) (bool, error) {
 	_, group, isGroup := strings.Cut(queue, "/")
-	if r.log.kind != holdTopic || !isGroup || !s.skipDueHolds || r.inPlace != nil { // one that waits in place cannot run twice
+	if r.log.kind != holdTopic || !isGroup || r.inPlace != nil { // one that waits in place cannot run twice
 		return false, nil
 	}
 	if _, due := dueTime(r.Record, time.Now()); time.Until(due) > returnMargin {
 		return false, nil
 	}
 	members, err := s.copies.membersOf(ctx, group)
-	return len(members) > 0, err
+	return members.countReading([]string{r.Topic}) > 0, err
 }
 
 // scannedRecord implements [sift.Message].
@@ -188,6 +189,14 @@ func (r scannedRecord) Begin(ctx context.Context, a broker.Action) (confirm func
 		return nil, refuseInPlace(r.stored)
 	case broker.VerbReply:
 		return nil, errNoReplies
+	}
+	queue := r.stored.Message.Origin.Queue
+	isReturning, err := r.isReturning(ctx, r.record, queue)
+	if err != nil {
+		return nil, err
+	}
+	if isReturning {
+		return nil, sift.GiveWay(a.Target.Queue == queue)
 	}
 	var out *kgo.Record
 	if w := r.record.inPlace; w != nil {

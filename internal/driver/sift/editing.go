@@ -40,6 +40,8 @@ func (s EditingSifter) Sift(
 	scan := &editingScan{send: send, options: o, pick: pick}
 	o.Paced = true  // Paced says that the callback is slow, and visit waits for each copy
 	o.Native = true // read the broker's own properties of each message too, which its copy needs
+	// The driver sees only a drop, after the copy is sent. That is too late to give way: see [GiveWay].
+	o.SkipDueHolds = true
 	// Settled reports progress, so the caller must get corrected counts there too.
 	if o.Settled != nil {
 		o.Settled = func(sum broker.Sifted) { scan.options.Settled(scan.corrected(sum)) }

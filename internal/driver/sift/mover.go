@@ -22,7 +22,7 @@ type Message interface {
 }
 
 // ErrReplaced is no failure. [Message.Begin], or its confirm, returns it when the broker has stored the copy and
-// removed the original in one step, or has itself moved the original to the copy's target. Nothing is then left to
+// removed the original in one step, or when the original reaches the copy's target by itself. Nothing is then left to
 // remove.
 var ErrReplaced = errors.New("the original went with its copy")
 

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -89,6 +90,11 @@ type Entry struct {
 	Priority        uint8     `json:"priority,omitempty"`
 	Timestamp       time.Time `json:"timestamp,omitzero"`
 
+	// UserID is RabbitMQ's user-id, and ExpirationMS the producer's expiration in milliseconds. They are set if [Detail]
+	// asks for Headers and Body without Text, as an export does.
+	UserID       string `json:"user_id,omitempty"`
+	ExpirationMS int64  `json:"expiration_ms,omitempty"`
+
 	// FarTimestamp replaces a Timestamp that RFC 3339 cannot write, in seconds since 1970.
 	// Producers that send milliseconds have such timestamps.
 	FarTimestamp int64 `json:"far_timestamp,omitempty"`
@@ -170,6 +176,11 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	if !parkedByHoldfast(m) { // another library's record may then be newer than Holdfast's headers
 		e.setLibraryRecord(record)
 	}
+	if isExport := show.Headers && show.Body && !show.Text; isExport {
+		e.Wire = m.Native[dlqformat.SQSWireKey]
+		e.UserID = m.Native[optional.NativeUserID]
+		e.ExpirationMS = m.Expiration.Milliseconds()
+	}
 	if show.Headers {
 		e.Headers = typed.Table(m.Message.Headers)
 		e.Binary = binaryProperties(e)
@@ -181,8 +192,6 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.setBody(m.Message.Body, show)
 		if show.Text {
 			e.setDecoded(m.Message, show)
-		} else if show.Headers { // headers and the body without text are what an export asks for
-			e.Wire = m.Native[dlqformat.SQSWireKey]
 		}
 	}
 	return e
@@ -200,6 +209,7 @@ func (e *Entry) properties() map[string]*string {
 	return map[string]*string{
 		"message_id": &e.MessageID, "correlation_id": &e.CorrelationID, "reply_to": &e.ReplyTo, "key": &e.Key,
 		"content_type": &e.ContentType, "content_encoding": &e.ContentEncoding, "message_type": &e.MessageType, "app_id": &e.AppID,
+		"user_id": &e.UserID,
 	}
 }
 

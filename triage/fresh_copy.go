@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -36,7 +37,7 @@ func freshCopy(m *broker.Stored, a broker.Action) *broker.Message {
 }
 
 // keptHeaders are those of Holdfast's headers that describe the message, and not its failure.
-var keptHeaders = []string{broker.HeaderExpiration, dlqformat.KafkaTombstoneHeader, dlqformat.KafkaHomeHeader}
+var keptHeaders = []string{broker.HeaderExpiration, optional.HeaderUserID, dlqformat.KafkaTombstoneHeader, dlqformat.KafkaHomeHeader}
 
 // freshHeaders returns the headers that give a copy of m a fresh start at its target.
 func freshHeaders(m *broker.Stored, to broker.Target) map[string]any {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/formats"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
@@ -138,6 +139,9 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 		return importedLine{err: err, unsendable: true}
 	}
 	outgoing.Headers[broker.HeaderImported] = mark
+	if e.UserID != "" && broker.TraitsOf(run.importer).Kind == optional.KindRabbitMQ {
+		outgoing.Headers[optional.HeaderUserID] = optional.OriginalUserID(e.UserID)
+	}
 	result := importedLine{queue: queue, mark: mark}
 	// Finish the earlier lines first in two cases. If an equal line is in flight, its result decides whether this one
 	// is needed. And before the first scan of a queue, the callback Enter may wait for a person.

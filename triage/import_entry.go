@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/formats"
@@ -47,6 +49,7 @@ func readEntry(line []byte, to string, f *formats.Formats) (e Entry, m *broker.M
 	if m.Headers, err = typed.Unmarshal(raw.Headers); err != nil {
 		return e, nil, fmt.Errorf("triage: %w", err)
 	}
+	e.keepUserAndExpiration(m)
 	correctDelayQueueOrigin(&e, m)
 	preserveOrigin(e, m, cmp.Or(to, e.Queue))
 	_, hasFailureHeaders := m.Headers[broker.HeaderVersion]
@@ -66,6 +69,16 @@ func readEntry(line []byte, to string, f *formats.Formats) (e Entry, m *broker.M
 		m.Headers[broker.HeaderHearsay] = true
 	}
 	return e, m, nil
+}
+
+// keepUserAndExpiration puts both into the headers in which every copy has them.
+func (e *Entry) keepUserAndExpiration(m *broker.Message) {
+	if e.UserID != "" {
+		m.Headers[optional.HeaderUserID] = e.UserID
+	}
+	if _, there := m.Headers[broker.HeaderExpiration]; !there && e.ExpirationMS > 0 {
+		m.Headers[broker.HeaderExpiration] = strconv.FormatInt(e.ExpirationMS, 10)
+	}
 }
 
 // unmarshalEntry is json.Unmarshal for an entry. It also accepts times that another tool has rewritten, for example

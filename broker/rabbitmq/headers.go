@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
@@ -27,7 +28,7 @@ const (
 
 	// headerUserID keeps the user-id property of a message that somebody else
 	// published. The broker refuses to take it from us.
-	headerUserID = broker.HeaderPrefix + "user-id"
+	headerUserID = optional.HeaderUserID
 
 	// headerCut lists the headers whose values were cut to make a message fit.
 	headerCut = broker.HeaderPrefix + "cut"

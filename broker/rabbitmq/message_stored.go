@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -59,11 +60,15 @@ func (raw *rawMessage) toStored(n names, server serverVersion, queue string, pos
 		raw.msg.Lap = 0
 		raw.capture = raw.capture.History(raw.msg.Origin)
 	}
-	return &broker.Stored{
+	m := &broker.Stored{
 		Message: &raw.msg, Queue: queue, Position: position, Capture: raw.capture, CaptureErr: raw.captureErr,
 		DeadLettered: death.reason, Hearsay: raw.originUnverified, Expiration: parseExpiration(raw.firstExpiration()),
 		OtherNamespace: raw.otherNamespace(n, queue),
 	}
+	if raw.userID != "" { // every scan has it, because any may end in an export or a backup
+		m.Native = map[string]string{nativeUserID: raw.userID}
+	}
+	return m
 }
 
 // otherNamespace returns the namespace (the prefix of Holdfast's exchanges) of the consumer that parked or held the
@@ -188,7 +193,7 @@ func headerText(v any) string {
 const (
 	nativePriority   = "priority"
 	nativeExpiration = "expiration"
-	nativeUserID     = "user-id"
+	nativeUserID     = optional.NativeUserID
 
 	// The route by which the message came to the queue that the store empties. It is left out if the message has
 	// trusted failure headers, which name its origin.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
@@ -160,7 +161,13 @@ func encodeForTarget(target broker.Target, m *broker.Message) (amqp.Publishing, 
 // encode converts a message for publishing, without the headers that a broker added. It does not check short strings: see
 // [checkShortStrings].
 func encode(m *broker.Message) (amqp.Publishing, error) {
-	headers, err := wire.ToTable(orderingkey.InHeader(m).Headers) // an ordering key travels as a header
+	own := orderingkey.InHeader(m).Headers // an ordering key travels as a header
+	userID, isOriginal := own[headerUserID].(optional.OriginalUserID)
+	if isOriginal { // asUser moves it back into the header if it names another user
+		own = maps.Clone(own)
+		delete(own, headerUserID)
+	}
+	headers, err := wire.ToTable(own)
 	if err != nil {
 		return amqp.Publishing{}, err
 	}
@@ -172,7 +179,7 @@ func encode(m *broker.Message) (amqp.Publishing, error) {
 	msg := amqp.Publishing{
 		Headers: headers, Body: m.Body, MessageId: m.ID, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppId: m.AppID,
-		Timestamp: m.Timestamp, Priority: m.Priority, DeliveryMode: amqp.Persistent,
+		UserId: string(userID), Timestamp: m.Timestamp, Priority: m.Priority, DeliveryMode: amqp.Persistent,
 	}
 	stashReplyTo(&msg) // moves a reply address that the broker would refuse into a header
 	return msg, nil

@@ -317,6 +317,13 @@ func (p *destinationPublisher) isReachable() bool {
 	return p.state == DestinationOpen || p.state == DestinationIdle
 }
 
+// isOpening reports whether the first try to open an outlet has no result yet.
+func (p *destinationPublisher) isOpening() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state == DestinationOpening
+}
+
 // currentOutlet returns the outlet, or says why there is none.
 func (p *destinationPublisher) currentOutlet() (broker.Outlet, error) {
 	p.mu.Lock()

@@ -224,7 +224,7 @@ func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
 	for _, n := range notes {
 		if f, due := n.failure(r.session.sub.Queue, now); f != nil && !n.isRequest() {
 			p.block(e, f, due)
-			e.notedAt = n.raw.Timestamp
+			e.noteFailure(n.raw.Timestamp)
 		}
 	}
 	for _, n := range notes { // afterwards, since a request may have come during the last call
@@ -240,7 +240,8 @@ func (e *entry) inherit(n note, queue string, now time.Time) {
 	} else if f, due := n.failure(queue, now); f != nil {
 		f.stamp = cloneRecord(&kgo.Record{Headers: f.stamp}).Headers
 		e.waitAfter(f, due)
-		e.notedAt, e.pagedAt = n.raw.Timestamp, n.position
+		e.heldSince, e.pagedAt = time.Time{}, n.position // only the last note counts
+		e.noteFailure(n.raw.Timestamp)
 	}
 }
 

@@ -42,6 +42,8 @@ type entry struct {
 
 	// For a record that has failed, and waits in place (session_in_place.go, notes.go).
 	failure        *failure
+	failedAt       time.Time // the last time
+	heldSince      time.Time // see [optional.Held]
 	notedAt        time.Time
 	notes          []note // of an earlier owner, and the answers to those
 	isInherited    bool   // an earlier owner has delivered it, and its notes are not applied yet

@@ -11,47 +11,39 @@ import (
 
 var _ optional.HeldInPlace = (*session)(nil)
 
-// RunOneEarly implements [optional.HeldInPlace].
-func (s *session) RunOneEarly() {
+// EachHeld implements [optional.HeldInPlace]. It leaves out the records that wait in the consumer.
+func (s *session) EachHeld(visit func(optional.Held) (runEarly bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var oldest *entry
-	for _, e := range s.heldInPlace() {
-		if e.isEarly {
-			return
-		}
-		if oldest == nil || e.notedAt.Before(oldest.notedAt) {
-			oldest = e
-		}
+	if s.err != nil { // its partitions have gone to others
+		return
 	}
-	if oldest != nil {
-		oldest.isEarly = true
-		s.commits.dueNow()
-	}
-}
-
-// RunAllEarly implements [optional.HeldInPlace].
-func (s *session) RunAllEarly() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range s.heldInPlace() {
-		e.isEarly = true
-		s.commits.dueNow()
-	}
-}
-
-// heldInPlace returns the records whose hold is under way, and may be cut short. The lock is held.
-func (s *session) heldInPlace() (held []*entry) {
 	now := time.Now()
 	for _, p := range s.assigned.partitions {
 		for e := range p.failedRecords() {
 			isWaiting := e.deliveries == 0 || e.pagedAt != "" // otherwise it runs, and a call that hangs must not keep the others from their turn
-			if e.failure.mayRunEarly && e.due.After(now) && isWaiting && !e.waitsInConsumer() {
-				held = append(held, e)
+			if !e.failure.isHeld || e.waitsInConsumer() || e.failure.staysOpen && !isWaiting {
+				continue
+			}
+			isInHold := isWaiting && e.due.After(now)
+			if visit(optional.Held{
+				Since: e.heldSince, LastCall: e.failedAt, MayRunEarly: isInHold && e.failure.mayRunEarly && !e.isEarly, IsChosen: isInHold && e.isEarly,
+			}) {
+				e.isEarly = true
+				s.commits.dueNow()
 			}
 		}
 	}
-	return held
+}
+
+// noteFailure records when e has last failed, after waitAfter.
+func (e *entry) noteFailure(at time.Time) {
+	e.failedAt, e.notedAt = at, at
+	if !e.failure.isHeld {
+		e.heldSince = time.Time{}
+	} else if e.heldSince.IsZero() {
+		e.heldSince = at
+	}
 }
 
 // nextDue returns when the record runs again after the failure f. An early run that has spent no further hold goes on

@@ -23,6 +23,7 @@ type failure struct {
 	mayRunEarly bool // see session_early.go
 	failedAlone bool // see [broker.Settlement]
 	isKept      bool // see [entry.waitsInConsumer]
+	staysOpen   bool // its delivery was not settled: see session_kept.go
 }
 
 // keepsPlace reports whether the record waits in place if it fails.
@@ -74,7 +75,7 @@ func (d *delivery) block(f *failure, due time.Time) {
 		f, due = f.woken(latest.stamp), time.Now()
 	}
 	d.partition.block(d.entry, f, due)
-	d.entry.notedAt = time.Now()
+	d.entry.noteFailure(time.Now())
 }
 
 func (d *delivery) wait(f *failure, due time.Time, done func(error)) {

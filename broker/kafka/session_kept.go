@@ -32,6 +32,7 @@ func (e *entry) blockerKey() string {
 // NoteWait implements [optional.NotedDelivery].
 func (d *delivery) NoteWait(set broker.Settlement, due time.Time) {
 	s, f := d.session, d.newFailure(set)
+	f.staysOpen = true
 	s.mu.Lock()
 	isOurs := d.state <= stateStarted && d.partition.kind == appTopic
 	if isOurs {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // A failed message normally waits for its next attempt in the broker, as a copy in a delay queue. Apart from
@@ -36,6 +37,7 @@ type keptMessage struct {
 	planned   decide.Decision // what the broker would have been told
 	due       time.Time
 	heldSince time.Time   // zero unless it waits in a hold
+	lastCall  time.Time   // when that ended
 	timer     *time.Timer // makes it ready; nil unless it waits for that
 	isEarly   bool        // it is ready before its hold is over
 }
@@ -111,7 +113,7 @@ func (j *job) keep(since time.Time) {
 	m := j.kept
 	m.planned = j.decision
 	j.decision = j.decision.InOneWait() // only delay queues need a long wait split into parts
-	m.failed, m.due = j, now.Add(j.decision.Wait)
+	m.failed, m.due, m.lastCall = j, now.Add(j.decision.Wait), now
 	if j.decision.Fate != broker.FateHold {
 		m.heldSince = time.Time{}
 	} else if m.heldSince.IsZero() {
@@ -353,45 +355,17 @@ func (k *keptMessages) close() []*keptMessage {
 	return k.takeAll(func(*keptMessage) bool { return true })
 }
 
-// mayRunEarly reports whether m waits in a hold that may be cut short. The lock is held.
-func (m *keptMessage) mayRunEarly() bool {
-	return m.timer != nil && m.failed.mayEndEarly(m.planned)
-}
-
-// RunOneEarly implements optional.HeldInPlace.
-func (k *keptMessages) RunOneEarly() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if slices.ContainsFunc(k.ready, func(m *keptMessage) bool { return m.isEarly }) {
-		return
-	}
-	if i := slices.IndexFunc(k.all, (*keptMessage).mayRunEarly); i >= 0 {
-		k.makeReady(k.all[i])
-	}
-}
-
-// RunAllEarly implements optional.HeldInPlace.
-func (k *keptMessages) RunAllEarly() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, m := range k.all {
-		if m.mayRunEarly() {
-			k.makeReady(m)
-		}
-	}
-}
-
-// describe adds the held messages to h, since no hold queue shows them.
-func (k *keptMessages) describe(h *Health) {
+// EachHeld implements optional.HeldInPlace.
+func (k *keptMessages) EachHeld(visit func(optional.Held) (runEarly bool)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, m := range k.all {
 		if m.heldSince.IsZero() {
 			continue
 		}
-		h.Holding++
-		if h.HoldingSince.IsZero() || m.heldSince.Before(h.HoldingSince) {
-			h.HoldingSince = m.heldSince
+		mayRunEarly := m.timer != nil && m.failed.mayEndEarly(m.planned)
+		if visit(optional.Held{Since: m.heldSince, LastCall: m.lastCall, MayRunEarly: mayRunEarly, IsChosen: m.isEarly}) {
+			k.makeReady(m)
 		}
 	}
 }

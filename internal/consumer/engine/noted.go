@@ -64,7 +64,7 @@ func (j *job) resumeWait() bool {
 	}
 	j.kept = &keptMessage{session: j.session, since: j.place.since, flow: j.flow, failed: j, planned: d, due: w.Due}
 	if w.IsHeld {
-		j.kept.heldSince = f.FailedAt
+		j.kept.heldSince, j.kept.lastCall = f.FailedAt, f.FailedAt
 	}
 	j.wait()
 	return true

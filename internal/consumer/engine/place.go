@@ -115,6 +115,9 @@ func (j *job) waitInPlace() bool {
 	}
 	if j.continuesWait() {
 		j.endSpan(j.newEvent(fateEvents[d.Fate], time.Until(j.kept.due), j.err))
+		if f.Try > 0 {
+			j.kept.lastCall = time.Now()
+		}
 		j.wait()
 		return true
 	}

@@ -44,7 +44,6 @@ type consumerSession struct {
 
 	kept   keptMessages // those that wait in the consumer for their next attempt
 	strict *strictQueue // makes messages wait for earlier ones of their key; nil without StrictOrder
-	early  earlyRuns
 }
 
 // serve dispatches deliveries until the session ends, a settlement cannot be

@@ -222,7 +222,7 @@ func (s *strictDispatcher) start(ctx context.Context, m *strictMessage, probe bo
 		return nil
 	}
 	s.queue.begin(m)
-	j.facts.EarlyRun = j.facts.EarlyRun || m.early != notEarly // a held message may run before its time: see strict_queue.go
+	j.facts.EarlyRun = j.facts.EarlyRun || m.isEarly // a held message may run before its time: see early.go
 	if probe {
 		s.consumer.makeBrakeProbe(j)
 		s.nextProbe = time.Time{}

@@ -33,7 +33,7 @@ type strictQueue struct {
 	active   int                         // how many run or are being settled
 	arrivals int                         // numbers the messages
 	closed   bool                        // the session is ending, which gives all unsettled messages back to the broker
-	held     heldMessages                // those that wait for a dependency
+	held     map[*strictMessage]struct{} // those whose last attempt ended in a hold that may end early
 
 	inherited  map[string]storedRetry // by recordID: what an earlier consumer has left in the crash record
 	hasUnsaved bool                   // the record is behind: see strict_counts.go
@@ -48,7 +48,11 @@ type strictMessage struct {
 
 	retry *retryState // nil before the first failure
 	timer *time.Timer // makes it ready; nil unless it waits for its next attempt
-	early earlyRun    // whether the attempt that is ready or active comes before the end of a hold, and why
+
+	// While it is held.
+	heldSince time.Time
+	lastCall  time.Time // when that ended
+	isEarly   bool      // the attempt that is ready or active comes before the end of its hold
 }
 
 func byArrival(a, b *strictMessage) int { return cmp.Compare(a.arrival, b.arrival) }
@@ -56,7 +60,7 @@ func byArrival(a, b *strictMessage) int { return cmp.Compare(a.arrival, b.arriva
 func newStrictQueue(s *consumerSession) *strictQueue {
 	q := &strictQueue{session: s, changed: make(chan struct{}, 1), byKey: map[string][]*strictMessage{}, idle: map[*strictMessage]struct{}{}}
 	q.failed = map[*strictMessage]struct{}{}
-	q.held = heldMessages{queue: q, probes: map[*strictMessage]int{}}
+	q.held = map[*strictMessage]struct{}{}
 	return q
 }
 
@@ -102,9 +106,10 @@ const lapsePollInterval = time.Second
 // schedule makes m ready when its next attempt is due. It also does so if the broker has taken m back, so that the
 // dispatcher gives it up. The lock is held.
 func (q *strictQueue) schedule(m *strictMessage) {
-	q.held.track(m) // adds it to the held messages or removes it, by the outcome of its last attempt
+	q.trackHold(m)
+	m.isEarly = false
 	if m.isDue() || m.received.delivery.Lapsed() {
-		q.makeReady(m, notEarly)
+		q.makeReady(m)
 		return
 	}
 	var timer *time.Timer
@@ -119,9 +124,8 @@ func (q *strictQueue) schedule(m *strictMessage) {
 }
 
 // makeReady ends the wait of m. The lock is held.
-func (q *strictQueue) makeReady(m *strictMessage, early earlyRun) {
+func (q *strictQueue) makeReady(m *strictMessage) {
 	m.stopTimer()
-	m.early = early
 	i, _ := slices.BinarySearchFunc(q.ready, m, byArrival)
 	q.ready = slices.Insert(q.ready, i, m)
 }
@@ -162,6 +166,7 @@ func (q *strictQueue) retryLater(m *strictMessage, retry *retryState) {
 	q.active--
 	q.hasUnsaved = q.hasUnsaved || m.retry != retry
 	m.retry, retry.isInherited = retry, false
+	m.lastCall = time.Now()
 	q.failed[m] = struct{}{}
 	if q.closed {
 		q.session.consumer.retries.save(m)
@@ -173,13 +178,13 @@ func (q *strictQueue) retryLater(m *strictMessage, retry *retryState) {
 }
 
 // finish removes an active message, and schedules the next of its key.
-func (q *strictQueue) finish(m *strictMessage, succeeded bool) {
+func (q *strictQueue) finish(m *strictMessage) {
 	q.mu.Lock()
 	defer q.unlockAndSignal()
 	q.active--
 	q.hasUnsaved = q.hasUnsaved || m.retry != nil
 	delete(q.failed, m)
-	q.held.finish(m, succeeded) // the success of a held message lets the other held ones run early
+	delete(q.held, m)
 	if waiting := q.byKey[m.key]; len(waiting) > 1 {
 		waiting[0] = nil // that is m; let it be collected
 		q.byKey[m.key] = waiting[1:]
@@ -237,7 +242,7 @@ func (q *strictQueue) takeIdle(except *strictMessage) (jobs []*job) {
 			continue
 		}
 		m.stopTimer()
-		delete(q.held.probes, m) // the set of held messages
+		delete(q.held, m)
 		delete(q.idle, m)
 		delete(q.failed, m)
 		q.session.consumer.retries.save(m)
@@ -250,8 +255,7 @@ func (q *strictQueue) takeIdle(except *strictMessage) (jobs []*job) {
 func (q *strictQueue) close() {
 	q.mu.Lock()
 	q.closed = true
-	q.held.stop()
-	clear(q.held.probes)
+	clear(q.held)
 	q.mu.Unlock()
 	q.session.abandon(len(q.takeIdle(nil)))
 }
@@ -396,7 +400,7 @@ func (d *attemptDelivery) releaseKey(fate broker.Fate) {
 			return
 		}
 	}
-	d.owner.queue.finish(d.owner, fate == broker.FateDone)
+	d.owner.queue.finish(d.owner)
 }
 
 // retryMemory keeps the counts of messages that went back to the broker between two attempts. Without it, a message
@@ -457,127 +461,50 @@ func (r *retryMemory) take(m *strictMessage) *retryState {
 	return state
 }
 
-// A held message waits for Policy.Hold, ten minutes by default, because something that it needs is down. With
-// StrictOrder that stops all later messages of its key, but it waits in the consumer, so running it again is cheap.
-// Therefore one held message at a time runs early, as a probe. If it succeeds, all the others run too. An early run
-// that is held again does not count towards the limit on holds (Policy.Laps).
-
-// The bounds of the time between two probes. A short wait notices sooner that the dependency is back, and a long one
-// spares it calls while it is down.
-const (
-	minProbeWait = 500 * time.Millisecond
-	maxProbeWait = 10 * time.Second
-)
-
-// earlyRun says why a held message runs before its time.
-type earlyRun uint8
-
-const (
-	notEarly        earlyRun = iota
-	earlyProbe               // it tests whether the dependency is back
-	earlyAfterProbe          // another held message has succeeded
-)
-
-// heldMessages are the messages of a strictQueue whose last attempt ended in a hold. The queue's lock guards them.
-type heldMessages struct {
-	queue  *strictQueue
-	probes map[*strictMessage]int // has every held message, and how often it was the probe
-	since  time.Time              // since when there have been held messages
-	latest time.Time              // when a message was last added, or a held one last succeeded
-	timer  *time.Timer            // starts the next probe
-	due    time.Time              // of timer; zero while it is not set
-}
-
-// track adds m if its last attempt ended in a hold, and otherwise removes it.
-func (h *heldMessages) track(m *strictMessage) {
+// trackHold adds m to the held messages if its last attempt ended in a hold, and otherwise removes it. The lock is held.
+func (q *strictQueue) trackHold(m *strictMessage) {
 	if m.retry == nil || !m.retry.held {
-		delete(h.probes, m)
+		delete(q.held, m)
 		return
 	}
-	if _, known := h.probes[m]; known { // it was held before, and keeps its count
-		return
-	}
-	h.latest = time.Now()
-	if len(h.probes) == 0 {
-		h.since = h.latest
-	}
-	h.probes[m] = 0
-	h.scheduleProbe()
-}
-
-// scheduleProbe sets the timer, unless it is due sooner. The wait is half of the time since h.latest, so it grows while
-// nothing changes.
-func (h *heldMessages) scheduleProbe() {
-	wait := min(max(time.Since(h.latest)/2, minProbeWait), maxProbeWait)
-	if !h.due.IsZero() && time.Until(h.due) <= wait {
-		return
-	}
-	h.stop()
-	h.due = time.Now().Add(wait)
-	h.timer = time.AfterFunc(wait, h.probe)
-}
-
-func (h *heldMessages) stop() {
-	if h.timer != nil {
-		h.timer.Stop()
+	if _, known := q.held[m]; !known {
+		q.held[m] = struct{}{}
+		m.lastCall = cmp.Or(m.lastCall, m.retry.capture.FailedAt) // it may have failed before this delivery
+		m.heldSince = m.lastCall
 	}
 }
 
-// probe lets the held message run that has been the probe least often. They alternate, because some may be held for a
-// reason of their own, and would never show that the dependency is back.
-func (h *heldMessages) probe() {
-	h.queue.mu.Lock()
-	defer h.queue.unlockAndSignal()
-	h.due = time.Time{}
-	if len(h.probes) == 0 || h.queue.closed {
-		return
-	}
-	h.scheduleProbe() // the next one, whatever becomes of this one
-	// m.timer is the message's own, for the end of its hold. One without it is already about to run, or running.
-	waiting := slices.DeleteFunc(slices.Collect(maps.Keys(h.probes)), func(m *strictMessage) bool { return m.timer == nil })
-	// During a halt one is enough. It is the brake's next probe, without which only the end of a hold would release that.
-	if len(waiting) == 0 || h.queue.session.consumer.halted() && len(h.queue.ready) > 0 {
-		return
-	}
-	next := slices.MinFunc(waiting, func(a, b *strictMessage) int {
-		return cmp.Or(cmp.Compare(h.probes[a], h.probes[b]), byArrival(a, b))
-	})
-	h.probes[next]++
-	h.queue.makeReady(next, earlyProbe)
-}
-
-// finish removes m. If m was held and has succeeded, the dependency seems to be back, and the other held messages run
-// at once. That is not repeated if m itself ran because of such a success: the others have just had their run, and
-// those that are held again would get another for each message that succeeds.
-func (h *heldMessages) finish(m *strictMessage, succeeded bool) {
-	_, held := h.probes[m]
-	delete(h.probes, m)
-	if !held || !succeeded || m.early == earlyAfterProbe {
-		return
-	}
-	h.latest = time.Now() // probe again soon: the service's pool may still have dead connections
-	h.scheduleProbe()
-	for other := range h.probes {
-		if other.timer != nil { // it still waits
-			h.queue.makeReady(other, earlyAfterProbe)
+// EachHeld implements optional.HeldInPlace.
+func (q *strictQueue) EachHeld(visit func(optional.Held) (runEarly bool)) {
+	q.mu.Lock()
+	hasChosen := false
+	for m := range q.held {
+		_, isIdle := q.idle[m]
+		if visit(optional.Held{
+			Since: m.heldSince, LastCall: m.lastCall, MayRunEarly: m.timer != nil, IsChosen: m.isEarly && isIdle, IsOutage: m.retry.outage,
+		}) {
+			m.isEarly, hasChosen = true, true
+			q.makeReady(m)
 		}
 	}
+	if hasChosen {
+		q.unlockAndSignal()
+	} else {
+		q.mu.Unlock()
+	}
 }
 
-// holdState returns how many messages are held, since when, and whether they keep all others from running.
-func (q *strictQueue) holdState() (held int, since time.Time, stalled bool) {
+// isStalled reports whether the held messages keep all others from running.
+func (q *strictQueue) isStalled() bool {
 	limit := q.session.maxUnsettled() // with this many blocked, the broker delivers no other message
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.held.probes) == 0 {
-		return 0, time.Time{}, false
-	}
 	blocked := 0
-	for m := range q.held.probes {
+	for m := range q.held {
 		blocked += max(len(q.byKey[m.key]), 1) // m and the messages behind it; one without a key blocks only itself
 	}
 	// If the whole queue is ordered, all messages have one key, so a single held one stalls it.
-	return len(q.held.probes), q.held.since, blocked >= limit || q.session.ordersWholeQueue()
+	return blocked > 0 && (blocked >= limit || q.session.ordersWholeQueue())
 }
 
 // holdsForOutage reports whether a message is held because a dependency seems to be down, and not by a plain holdfast.Hold or
@@ -588,7 +515,7 @@ func (q *strictQueue) holdsForOutage() bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for m := range q.held.probes {
+	for m := range q.held {
 		if m.retry.outage {
 			return true
 		}

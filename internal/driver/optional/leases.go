@@ -24,7 +24,17 @@ type Keeper interface {
 // Settlement.MayRunEarly before their time on request, with Facts.IsEarly. If one is then held again without a further
 // lap, its old hold goes on.
 type HeldInPlace interface {
-	// RunOneEarly chooses the one whose last call is the longest ago, unless an earlier choice has yet to run.
-	RunOneEarly()
-	RunAllEarly()
+	// EachHeld calls visit for each of them, under the session's lock. If that returns true, which it may only for one
+	// with MayRunEarly, the message runs as soon as it can.
+	EachHeld(visit func(Held) (runEarly bool))
+}
+
+// Held is a message that is held in its place.
+type Held struct {
+	Since    time.Time // when its first hold began, or its last one if another consumer had it before
+	LastCall time.Time // when that ended
+
+	MayRunEarly bool // it waits, and its handler has not asked for that time
+	IsChosen    bool // it may run early, and has yet to
+	IsOutage    bool // under a strict order, its handler has reported that a dependency is down
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,6 +30,7 @@ type scene struct {
 	cluster             *cluster
 	operator            *driver
 	queue, topic, group string
+	consumer            atomic.Pointer[holdfast.Consumer] // the last that was started
 
 	mu     sync.Mutex
 	calls  []holdfast.Message
@@ -119,6 +121,7 @@ func (s *scene) consume(b broker.Broker, conf holdfast.ConsumerConfig) (stop fun
 	}
 	c, err := holdfast.NewConsumer(b, conf)
 	must(s, err)
+	s.consumer.Store(c)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {

@@ -110,7 +110,7 @@ const slotsPerWaitingCopy = 16
 func (s *session) copyBatchSize() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.backlogged || s.sub.CallerOrders {
+	if !s.backlogged || s.sub.CallerOrders && s.namedKey == "" {
 		return 1
 	}
 	return max(s.prefetch/slotsPerWaitingCopy, 1)

@@ -277,6 +277,9 @@ func (p *partition) pagedWith(hash uint64, entries []*entry) *pagedKey {
 	for listed < min(len(k.open), maxListedExpiring) && k.open[listed].offset < p.expiring {
 		listed++
 	}
+	for listed < len(k.open) && !p.passing.precedeTail(hash, k.open[listed].offset) {
+		listed++
+	}
 	if rest := k.open[listed:]; len(rest) > 0 {
 		k.tail = cmp.Or(k.tail, &tail{})
 		k.tail.count, k.tail.scanned, k.tail.end = k.tail.count+len(rest), rest[0].offset, max(k.tail.end, rest[len(rest)-1].offset+1)

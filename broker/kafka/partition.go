@@ -110,6 +110,7 @@ type partition struct {
 	needsCheck   bool
 	parkBelow    map[uint64]int64 // by keyHash: the key's records below this offset are parked
 	compaction   compaction
+	passing      passingRecords
 
 	paged    pagedKeys // the blocked keys for which the commit has no room
 	vanished int       // the unsettled records that the log no longer has, until they are reported
@@ -405,6 +406,9 @@ func (p *partition) rewind(offset int64) {
 	p.rewindTails(offset)
 	p.paged.truncate(offset)
 	clear(p.parkBelow)
+	for place, end := range p.passing {
+		p.passing[place] = min(end, offset)
+	}
 	p.compaction = compaction{isOn: p.compaction.isOn}
 	p.expiring = min(p.expiring, offset)
 	p.next = min(p.next, offset)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // A session runs many records of a partition at once, up to its prefetch, and settles them in any order. So each commit
@@ -80,6 +81,7 @@ type session struct {
 	changed chan struct{} // made by a waiter, closed by the next change
 	err     error         // why the session has ended; nil while it runs
 
+	namedKey optional.NamedKey // see session_order_key.go
 	assigned assignment
 	reserver reserver // commits deliveries before their records arrive
 

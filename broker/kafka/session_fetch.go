@@ -168,15 +168,6 @@ func (s *session) rewind(p *partition, offset int64) {
 	p.rewind(offset)
 }
 
-// orderKey returns the key by which r waits for earlier records. It is empty if r has no key, if order is turned off,
-// or if the consumer orders by a key of its own.
-func (s *session) orderKey(r *kgo.Record, kind topicKind) string {
-	if s.broker.conf.Unordered || s.sub.CallerOrders {
-		return ""
-	}
-	return string(originalKey(r, kind))
-}
-
 // throttle pauses and resumes partitions, so that memory stays flat however many records wait. The lock is held.
 func (s *session) throttle() {
 	buffered := 0

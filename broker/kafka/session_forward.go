@@ -346,9 +346,13 @@ func (s *session) homeOf(raw *kgo.Record, in *consumedTopic) partitionID {
 // to the owners of their homes. The session's lock is held.
 func (s *session) addRecord(p *partition, raw *kgo.Record, now time.Time) {
 	e := p.add(raw, s.orderKey(raw, p.kind), now)
-	if e != nil && p.kind != appTopic {
+	switch {
+	case e == nil:
+	case p.kind != appTopic:
 		e.home = s.homeOf(raw, s.topology.consumed[p.topic])
 		s.forwarder.wake.raise()
+	case e.key == "" && len(raw.Key) > 0 && s.namedKey != "" && !s.broker.conf.Unordered:
+		p.passing.add(e)
 	}
 }
 

@@ -28,8 +28,9 @@ type failure struct {
 
 // keepsPlace reports whether the record waits in place if it fails.
 func (d *delivery) keepsPlace() bool {
-	key := d.entry.key
-	return d.partition.kind == appTopic && key != "" && (d.session.sub.StrictOrder || keepsOrder(key, d.topic, d.message.Type, d.raw.Headers))
+	key, sub := d.entry.key, &d.session.sub
+	hasAsked := sub.StrictOrder || sub.CallerOrders // so even a key that names a kind of event has an order
+	return d.partition.kind == appTopic && key != "" && (hasAsked || keepsOrder(key, d.topic, d.message.Type, d.raw.Headers))
 }
 
 // keepsOrder reports whether the later records of a key must not pass one that fails. A key that only names the kind of

@@ -211,7 +211,7 @@ func (p *partition) backlogsOf(records []*entry, use func(*entry) keyUse) []*tai
 			b = &tailCandidate{hash: e.hash, use: use(e)}
 			byHash[e.hash] = b
 		}
-		if e.mustStayOpen() || e.offset < p.expiring {
+		if e.mustStayOpen() || e.offset < p.expiring || !p.passing.precedeTail(e.hash, e.offset) {
 			b.count, b.open = 0, 0  // a tail has all records from its start on, so it must begin after this one
 			if e.offset >= p.next { // and none can begin beyond the ledger's end
 				b.use = keyIdle

@@ -6,7 +6,7 @@ package engine
 //
 // The broker keeps a message open only for so long, and sends only so many. Before either limit the message gives up
 // its place: it gets the outcome that it would have had without an order, and that is reported. Kafka's driver has
-// neither limit for its own keys, and does the waiting itself. For those of OrderBy, see noted.go.
+// neither limit for its own keys, and does the waiting itself, also if OrderBy names them. For others, see noted.go.
 
 import (
 	"context"
@@ -56,7 +56,7 @@ func (s *consumerSession) keepsPlaces() bool {
 // placeOf returns the place of a new delivery. The copy of a message that has failed has none: it was passed already.
 func (s *consumerSession) placeOf(j *job) (p place) {
 	f := &j.facts
-	if !s.keepsPlaces() {
+	if !s.keepsPlaces() || j.driverFacts.KeepsPlace { // the driver then does the waiting
 		return p
 	}
 	if _, hasWaitedInPlace := j.inheritedWait(); f.IsCopyOfFailure() && !hasWaitedInPlace {

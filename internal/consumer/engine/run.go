@@ -179,6 +179,9 @@ func (s *consumerSession) enableDriverExtras() {
 	if r, ok := s.driver.(optional.Reserver); ok && decide.SuspectThreshold(s.policy) > 1 {
 		r.AllowReservations()
 	}
+	if owner, ok := s.driver.(optional.KeyOwner); ok {
+		owner.OrderByNamedKey(s.consumer.cfg.NamedKey)
+	}
 	if r, ok := s.driver.(optional.ParkedRenewer); ok {
 		r.RenewParked(s.mayDiscardAsSecret)
 	}

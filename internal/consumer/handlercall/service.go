@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // Service is what the sidecar tells its consumer about the service to which it passes the messages. Each field may be
@@ -20,6 +21,9 @@ type Service struct {
 
 	// PrefetchIsDefault says that the user has chosen neither a prefetch nor a rate limit.
 	PrefetchIsDefault bool
+
+	// NamedKey says which key the consumer's OrderBy returns.
+	NamedKey optional.NamedKey
 
 	// BrokerID lets the monitoring server (holdfast serve) tell this queue from one of the same name on another broker.
 	BrokerID string

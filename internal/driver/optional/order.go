@@ -21,6 +21,22 @@ type KeyOrderer interface {
 	HasMessageWaitingForKey() bool
 }
 
+// NamedKey is a key to order by whose meaning a driver knows, unlike that of a user's function. It is empty for any other.
+type NamedKey string
+
+// The named keys, spelled as for --order-by.
+const (
+	OrderingKey NamedKey = "ordering_key" // Message.OrderingKey
+	OriginKey   NamedKey = "key"          // Message.Origin.Key
+)
+
+// KeyOwner is a session that lets failed messages wait in their places itself, but only by the broker's own key.
+type KeyOwner interface {
+	// OrderByNamedKey says by which key a consumer with Subscription.CallerOrders orders. Where that is the broker's, the
+	// session keeps the order too, and sets Facts.KeepsPlace. Call it before Consume.
+	OrderByNamedKey(key NamedKey)
+}
+
 // KeyBuffer is a session that itself keeps the messages which wait for their key, and has limited room for them.
 type KeyBuffer interface {
 	// IsBlockedByKeys reports whether they have taken all room in some part of the source, so that other keys wait too.

@@ -15,9 +15,11 @@ func eachAskedOrder(t *testing.T, test func(*scene, holdfast.ConsumerConfig)) {
 	t.Parallel()
 	byPrefix := func(m *holdfast.Message) string { return strings.Split(string(m.Body), "-")[0] }
 	for name, conf := range map[string]holdfast.ConsumerConfig{
-		"OrderBy":     {OrderBy: byPrefix, Concurrency: 4},
-		"StrictOrder": {StrictOrder: true, Concurrency: 4},
-		"both":        {OrderBy: byPrefix, StrictOrder: true, Concurrency: 4},
+		"OrderBy":              {OrderBy: byPrefix, Concurrency: 4},
+		"ByOrderingKey":        {OrderBy: holdfast.ByOrderingKey, Concurrency: 4},
+		"strict ByOrderingKey": {OrderBy: holdfast.ByOrderingKey, StrictOrder: true, Concurrency: 4},
+		"StrictOrder":          {StrictOrder: true, Concurrency: 4},
+		"both":                 {OrderBy: byPrefix, StrictOrder: true, Concurrency: 4},
 	} {
 		t.Run(name, func(t *testing.T) { onEachKafka(t, 1, func(s *scene) { test(s, conf) }) })
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // service describes the queue's service to its consumer. workers may be nil.
@@ -19,6 +20,9 @@ func (q *queueFlags) service(secrets []string, workers *sidecar.Workers) handler
 		BrakeIsDefault: q.hasDefaultBrake(), BrokerID: q.brokerID,
 	}
 	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0 // --rate can reduce the prefetch too
+	if key := optional.NamedKey(q.orderBy); key == optional.OrderingKey || key == optional.OriginKey {
+		service.NamedKey = key
+	}
 	if q.program != nil && q.program.wantsParked {
 		service.OnParked = q.programQueue.ReportParked
 	}

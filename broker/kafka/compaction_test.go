@@ -28,7 +28,7 @@ func TestPages_release_a_blocker_whose_body_was_neither_kept_nor_found(t *testin
 	p := newPartition(partitionID{}, appTopic, ledger{next: 2})
 	var keys []*pagedKey
 	for offset, key := range []string{"kept", "beyond the budget"} {
-		e := &entry{openRecord: openRecord{offset: int64(offset)}, failure: &failure{}, isParkedByHand: true}
+		e := &entry{openRecord: openRecord{offset: int64(offset)}, failure: anyFailure(key), isParkedByHand: true}
 		e.raw = &kgo.Record{Offset: e.offset, Key: []byte(key), Value: make([]byte, 1000)}
 		p.paged.addFailed(e, 2000)
 		keys = append(keys, &pagedKey{hash: e.tailHash(), open: []openRecord{e.openRecord}})

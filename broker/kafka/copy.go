@@ -306,11 +306,16 @@ func tombstoneFor(raw *kgo.Record) *kgo.Record {
 // cloneRecord is for a record that is kept for long. A fetched one shares its memory with its whole batch.
 func cloneRecord(r *kgo.Record) *kgo.Record {
 	own := *r
-	own.Key, own.Value, own.Headers = slices.Clone(r.Key), slices.Clone(r.Value), slices.Clone(r.Headers)
-	for i, h := range own.Headers {
-		own.Headers[i] = kgo.RecordHeader{Key: strings.Clone(h.Key), Value: slices.Clone(h.Value)}
-	}
+	own.Key, own.Value, own.Headers = slices.Clone(r.Key), slices.Clone(r.Value), cloneHeaders(r.Headers)
 	return &own
+}
+
+func cloneHeaders(headers []kgo.RecordHeader) []kgo.RecordHeader {
+	own := slices.Clone(headers)
+	for i, h := range own {
+		own[i] = kgo.RecordHeader{Key: strings.Clone(h.Key), Value: slices.Clone(h.Value)}
+	}
+	return own
 }
 
 // recordSize is about how many bytes a record takes in a batch, before compression. It allows 32 bytes for the framing

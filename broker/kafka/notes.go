@@ -56,6 +56,9 @@ const (
 	// notePollInterval is how often an owner looks for an operator's notes, while records wait in place.
 	notePollInterval = time.Second
 
+	// noteFetchBytes is small, because notes take many times as much once they are decompressed.
+	noteFetchBytes = 128 << 10
+
 	// maxRenewals is how many notes are written again at one poll.
 	maxRenewals = 2000
 
@@ -102,24 +105,43 @@ func readNote(raw *kgo.Record) (note, bool) {
 // failure returns what an owner's note says, and when the wait ends. It returns nil if the note is invalid, or of
 // another queue.
 func (n note) failure(queue string, now time.Time) (f *failure, due time.Time) {
-	c, _ := broker.ReadCapture(func(name string) (any, bool) {
-		text, ok := lastHeader(n.raw.Headers, name)
-		return string(text), ok
-	}, queue)
+	c := captureIn(n.raw.Headers, queue)
 	if c == nil {
 		return nil, due
 	}
+	f, due = n.wait(now)
+	f.capture = c
+	return f, due
+}
+
+// captureIn returns nil unless headers have valid failure headers of that queue.
+func captureIn(headers []kgo.RecordHeader, queue string) *broker.Capture {
+	c, _ := broker.ReadCapture(func(name string) (any, bool) {
+		text, ok := lastHeader(headers, name)
+		return string(text), ok
+	}, queue)
+	return c
+}
+
+// wait is [note.failure] without the failure headers.
+func (n note) wait(now time.Time) (f *failure, due time.Time) {
 	_, due = dueTime(n.raw, now)
 	_, mayRunEarly := lastHeader(n.raw.Headers, headerEarly)
 	_, failedAlone := lastHeader(n.raw.Headers, headerAlone)
 	_, isKept := lastHeader(n.raw.Headers, headerKept)
-	return &failure{capture: c, mayRunEarly: mayRunEarly, failedAlone: failedAlone, isKept: isKept, isHeld: n.kind == noteHold, stamp: n.stamp()}, due
+	return &failure{mayRunEarly: mayRunEarly, failedAlone: failedAlone, isKept: isKept, isHeld: n.kind == noteHold, stamp: n.stamp()}, due
 }
 
 func (n note) isRequest() bool { return n.kind == noteWake || n.kind == notePark }
 
-func (n note) stamp() []kgo.RecordHeader {
-	return record{headers: n.raw.Headers}.without(isEnvelopeHeader).without(broker.CaptureField).headers
+// stamp returns headers of their own, since a failure keeps them for long.
+func (n note) stamp() (stamp []kgo.RecordHeader) {
+	for _, h := range n.raw.Headers {
+		if !isEnvelopeHeader(h.Key) && !broker.CaptureField(h.Key) {
+			stamp = append(stamp, h)
+		}
+	}
+	return cloneHeaders(stamp)
 }
 
 // withStamp returns r with the stamp of f, which may be nil.
@@ -203,6 +225,8 @@ type noteReader struct {
 	log  *partitionLog // nil while it does not follow
 	next int64
 
+	renewAt time.Time // when to look for old notes again
+
 	outcomes map[string]*heldOutcome // by position; the session's lock guards it
 }
 
@@ -228,18 +252,18 @@ func (r *noteReader) awaitsNotes(p *partition, e *entry, now time.Time) bool {
 		}
 	}
 	for _, n := range notes { // afterwards, since a request may have come during the last call
-		e.obey(n, now)
+		p.paged.obey(e, n, now)
 	}
 	return false
 }
 
 // inherit applies a note to a record in the pages. Those are many, so only requests are kept until all notes are read.
-func (e *entry) inherit(n note, queue string, now time.Time) {
+func (ks *pagedKeys) inherit(e *entry, n note, queue string, now time.Time) {
 	if n.isRequest() {
 		e.keepNote(n)
-	} else if f, due := n.failure(queue, now); f != nil {
-		f.stamp = cloneRecord(&kgo.Record{Headers: f.stamp}).Headers
-		e.waitAfter(f, due)
+	} else if noted, _ := lastHeader(n.raw.Headers, broker.HeaderQueue); string(noted) == queue {
+		f, due := n.wait(now)
+		e.waitAfter(ks.packFailure(f, n.raw.Headers), due)
 		e.heldSince, e.pagedAt = time.Time{}, n.position // only the last note counts
 		e.noteFailure(n.raw.Timestamp)
 	}
@@ -256,7 +280,7 @@ func (ks *pagedKeys) endInheritance(now time.Time) {
 	for offset, e := range ks.failed {
 		for _, n := range e.notes {
 			if n.position == e.pagedAt {
-				e.obey(n, now)
+				ks.obey(e, n, now)
 			}
 		}
 		if e.isInherited, e.notes = false, nil; e.failure == nil {
@@ -265,14 +289,14 @@ func (ks *pagedKeys) endInheritance(now time.Time) {
 	}
 }
 
-// obey applies an operator's note to e.
-func (e *entry) obey(n note, now time.Time) {
-	switch {
-	case e.failure == nil:
+// obey applies an operator's note to e, which may be in the pages.
+func (ks *pagedKeys) obey(e *entry, n note, now time.Time) {
+	switch f := ks.failureOf(e); {
+	case f == nil:
 	case n.kind == notePark:
 		e.isParkedByHand, e.due = true, now
-	case n.wakes(e.failure):
-		e.waitAfter(e.failure.woken(n.stamp()), now)
+	case n.wakes(f):
+		e.waitAfter(f.woken(n.stamp()), now)
 	}
 }
 
@@ -302,7 +326,7 @@ func (r *noteReader) run() {
 			p.paged.endInheritance(time.Now())
 			s.commits.dueNow()
 		}
-		renewed := s.renewNotes(time.Now())
+		renewed := r.renew(time.Now())
 		s.mu.Unlock()
 		s.warnIfUnnoted(s.broker.producer.sendAll(renewed))
 	}
@@ -348,6 +372,7 @@ func (r *noteReader) read(since time.Time) error {
 			return err
 		}
 		r.log, r.next = logs[replayPartition], starts[replayPartition]
+		r.log.fetchBytes = noteFetchBytes
 		if r.next < 0 {
 			r.next = r.log.to
 		}
@@ -355,9 +380,6 @@ func (r *noteReader) read(since time.Time) error {
 	return s.broker.logs.readToEnd(ctx, r.log, &r.next, func(raw *kgo.Record) {
 		stalled.Reset(noteLoadTimeout)
 		if n, isNote := readNote(raw); isNote {
-			if n.isRequest() {
-				n.raw = cloneRecord(raw) // its stamp may be kept for long
-			}
 			s.applyNote(n)
 		}
 	})
@@ -377,11 +399,11 @@ func (s *session) applyNote(n note) {
 	switch e := cmp.Or(paged, p.findOpen(n.offset)); {
 	case e == nil:
 	case e.isInherited && e == paged:
-		e.inherit(n, s.sub.Queue, time.Now())
+		p.paged.inherit(e, n, s.sub.Queue, time.Now())
 	case e.isInherited: // until the record is read
 		e.keepNote(n)
 	case n.isRequest() && n.position == e.position():
-		e.obey(n, time.Now())
+		p.paged.obey(e, n, time.Now())
 		s.commits.dueNow()
 	}
 }
@@ -395,15 +417,24 @@ func (p *partition) findOpen(offset int64) *entry {
 	return p.open[i]
 }
 
-// renewNotes returns new notes for the records that have waited for long. The lock is held.
-func (s *session) renewNotes(now time.Time) (notes []*kgo.Record) {
+// renew returns new notes for the records that have waited for long. The session's lock is held.
+func (r *noteReader) renew(now time.Time) (notes []*kgo.Record) {
+	s := r.session
+	if now.Before(r.renewAt) {
+		return nil
+	}
 	for _, p := range s.assigned.partitions {
 		for e := range p.failedRecords() {
 			if len(notes) < maxRenewals && now.Sub(e.notedAt) > noteRenewal && e.due.Sub(now) > time.Minute { // otherwise a newer one may be on its way
 				e.notedAt = now
-				notes = append(notes, s.noteOf(e.position(), e.failure, e.due))
+				if f := p.paged.failureOf(e); f != nil {
+					notes = append(notes, s.noteOf(e.position(), f, e.due))
+				}
 			}
 		}
+	}
+	if len(notes) < maxRenewals {
+		r.renewAt = now.Add(time.Minute)
 	}
 	return notes
 }

@@ -86,7 +86,7 @@ func (m *pageModel) settle() {
 		case m.blocked[e.key]:
 			e.deliveries = 0
 			m.p.putBack(e)
-			m.p.block(e, &failure{}, m.now.Add(time.Duration(1+m.random.IntN(60))*time.Second))
+			m.p.block(e, anyFailure(e.key), m.now.Add(time.Duration(1+m.random.IntN(60))*time.Second))
 		default:
 			m.p.paged.growth.noteSuccess(e.offset)
 			m.p.settle(e)

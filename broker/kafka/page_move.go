@@ -33,7 +33,9 @@ const (
 	maxReturnedBytes = 8 << 20
 
 	// scanInterval is how often the pages are searched for records that may run. A retry from there is that much late.
-	scanInterval = 200 * time.Millisecond
+	// A search visits each key, so it comes less often if they are many.
+	scanInterval       = 200 * time.Millisecond
+	scanIntervalPerKey = 10 * time.Microsecond
 
 	// recountInterval is how often a page is written only because tails have grown.
 	recountInterval = 5 * time.Second
@@ -71,7 +73,7 @@ func (p *partition) beginMove(metadataLimit int, now time.Time) *pageMove {
 	used, _ := p.ledgerSize()
 	room := min(pagedRoom(metadataLimit)-used, pagedRoom(metadataLimit)/2)
 	firstOpen, freeTails := p.firstOpenByKey(), p.tailSlots(metadataLimit)
-	if len(ks.ready) == 0 && now.Sub(ks.scannedAt) >= scanInterval {
+	if len(ks.ready) == 0 && !now.Before(ks.scanAt) {
 		ks.findReady(firstOpen, freeTails, now)
 	}
 	for ; len(ks.ready) > 0; ks.ready = ks.ready[1:] {
@@ -357,7 +359,10 @@ func (p *partition) takeBack(k *pagedKey, open []openRecord, bodies map[int64]*k
 			p.vanished++
 			continue
 		}
-		if e == nil || e.pagedAt != positionOf(raw) { // the note was about a topic that has been deleted
+		if e != nil {
+			e.failure = p.paged.failureOf(e)
+		}
+		if e == nil || e.failure == nil || e.pagedAt != positionOf(raw) { // a note can be about a topic that has been deleted
 			e = &entry{openRecord: o}
 		}
 		e.raw, e.key, e.pagedAt, e.wasPaged = raw, orderKey(raw), "", true

@@ -33,7 +33,8 @@ type pagedKeys struct {
 
 	// failed has the first record of each key, by its offset, if that has failed or an earlier owner's notes may say so.
 	failed    map[int64]*entry
-	bodyBytes int // of those that have kept their bodies, which compaction may delete
+	common    commonHeaders // of their failures
+	bodyBytes int           // of those that have kept their bodies, which compaction may delete
 
 	lowest  int64 // of all offsets in byHash
 	records int64 // in byHash
@@ -45,7 +46,7 @@ type pagedKeys struct {
 
 	move      *pageMove // under way, or nil
 	ready     []uint64  // the keys that are next to come back
-	scannedAt time.Time // when ready was made
+	scanAt    time.Time // when ready may be made anew
 	isStopped bool      // the commit has no room for new records or for those in ready, and tails do not help
 	growth    growth
 }
@@ -130,7 +131,8 @@ func (ks *pagedKeys) set(k *pagedKey) {
 // together with the others.
 func (ks *pagedKeys) addFailed(e *entry, bodyRoom int) {
 	kept := *e
-	kept.raw, kept.pagedAt = nil, e.position()
+	kept.raw, kept.pagedAt, kept.key = nil, e.position(), ""
+	kept.failure = ks.packFailure(e.failure, record{}.withCapture(e.failure.capture).headers)
 	if ks.bodyBytes+e.size() <= bodyRoom {
 		kept.raw = cloneRecord(e.raw)
 		ks.bodyBytes += e.size()
@@ -308,7 +310,7 @@ func (ks *pagedKeys) findReady(firstOpen map[uint64]int64, freeTails int, now ti
 		}
 	}
 	slices.SortFunc(all, func(a, b readyKey) int { return cmp.Or(cmp.Compare(a.since, b.since), cmp.Compare(a.offset, b.offset)) })
-	ks.ready, ks.scannedAt = nil, now
+	ks.ready, ks.scanAt = nil, now
 	ks.isStopped = ks.isStopped || len(all) > 0 && freeTails <= 0
 	for _, k := range all {
 		if len(k.open) == 0 {
@@ -317,5 +319,8 @@ func (ks *pagedKeys) findReady(firstOpen map[uint64]int64, freeTails int, now ti
 		if len(ks.ready) < most && (len(k.open) > 0 || freeTails >= 0) {
 			ks.ready = append(ks.ready, k.hash)
 		}
+	}
+	if len(ks.ready) < most {
+		ks.scanAt = now.Add(max(scanInterval, time.Duration(len(ks.byHash))*scanIntervalPerKey))
 	}
 }

@@ -16,7 +16,8 @@ import (
 
 // failure is what a copy would say about a record that waits in place. It is never changed, so deliveries can share it.
 type failure struct {
-	capture *broker.Capture
+	capture *broker.Capture // nil while it is packed
+	packed  string          // see paged_failures.go
 	isHeld  bool
 	stamp   []kgo.RecordHeader // of the last replay that has woken it
 

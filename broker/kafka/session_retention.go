@@ -217,8 +217,12 @@ func (p *partition) waitsBelow(hash uint64, offset int64, firstOpen map[uint64]i
 // service can ask for short ones without end.
 func (p *partition) expiringBelow(e *entry, now time.Time) (below int64) {
 	outlasts := func(retryTime time.Duration) bool {
-		retriedUntil := e.failure.capture.FirstFailedAt.Add(retryTime)
-		return e.failure.isHeld || e.due.After(retriedUntil) || now.After(retriedUntil)
+		f := p.paged.failureOf(e)
+		if f == nil {
+			return false
+		}
+		retriedUntil := f.capture.FirstFailedAt.Add(retryTime)
+		return f.isHeld || e.due.After(retriedUntil) || now.After(retriedUntil)
 	}
 	if e.offset < p.expiring && outlasts(p.retryTime) {
 		below = p.expiring

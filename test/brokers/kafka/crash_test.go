@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
@@ -15,6 +18,9 @@ import (
 
 const workerQueue, workerURL, workerStrict = "KAFKA_TEST_QUEUE", "KAFKA_TEST_URL", "KAFKA_TEST_STRICT"
 
+// workerStuck selects runStuckWorker.
+const workerStuck = "KAFKA_TEST_STUCK"
+
 // runWorker is a process that prints each body, and that the body "killer" kills. It is a static member with a session
 // timeout that no test could wait for.
 func runWorker() {
@@ -22,6 +28,10 @@ func runWorker() {
 	b, err := kafka.Open(ctx, kafka.Config{URL: os.Getenv(workerURL), InstanceID: "worker-0", SessionTimeout: 20 * time.Minute})
 	if err != nil {
 		log.Fatal(err)
+	}
+	if mode := os.Getenv(workerStuck); mode != "" {
+		runStuckWorker(b, mode == "fixed")
+		return
 	}
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue: os.Getenv(workerQueue), Concurrency: 4, StrictOrder: os.Getenv(workerStrict) == "true",
@@ -38,4 +48,30 @@ func runWorker() {
 		log.Fatal(err)
 	}
 	log.Fatal(c.Run(ctx))
+}
+
+// runStuckWorker holds the records of the keys "stuck…" unless it is fixed, and prints each body that succeeds. SIGTERM
+// stops it.
+func runStuckWorker(b *kafka.Broker, isFixed bool) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	var fixed atomic.Bool
+	fixed.Store(isFixed)
+	handle := holdStuck(&fixed, holdfast.Hold(errFail))
+	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
+		Queue: os.Getenv(workerQueue), Concurrency: 8, Policy: holdfast.Policy{Hold: time.Hour}, Observer: holdfast.Observers(),
+		Handler: func(ctx context.Context, m *holdfast.Message) error {
+			err := handle(ctx, m)
+			if err == nil {
+				fmt.Println(string(m.Body))
+			}
+			return err
+		},
+	})
+	if err == nil {
+		err = c.Run(ctx)
+	}
+	if err != nil {
+		log.Print(err)
+	}
 }

@@ -19,3 +19,13 @@ func TestKafkaWithServe(t *testing.T) {
 		}
 	})
 }
+
+func TestKafkaWithBlockedKeys(t *testing.T) {
+	t.Parallel()
+	testenv.EachKafka(t, func(t *testing.T, k testenv.Kafka) {
+		const faults = "kill,deploy,cut"
+		if report := start(t, k.URL, "--blocked-keys "+onlyFlags(faults)).wantSurvives(faults); report.BlockedKeys == 0 {
+			t.Error("no key was blocked")
+		}
+	})
+}

@@ -84,6 +84,7 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringSliceVar(&cfg.Only, "only", nil, "cause only these `FAULTS`: "+strings.Join(chaos.Names(), ", "))
 	flags.StringArrayVar(&faultCommands, "command", nil, "cause a fault by a shell command, as `FAULT=COMMAND` (repeatable): "+strings.Join(chaos.CommandFaults(), ", "))
 	flags.BoolVar(&cfg.Serve, "serve", false, "also run and kill holdfast serve, on a temporary store, and replay parked messages by plans")
+	flags.BoolVar(&cfg.BlockedKeys, "blocked-keys", false, "on Kafka, keep 6,000 keys blocked during the faults, which is more than the commits can list; it adds a few minutes")
 	flags.IntVar(&cfg.Replicas, "replicas", 1, "on JetStream, give the streams `N` replicas: 1 to 5; on Kafka, 1 means the cluster's default")
 	flags.DurationVar(&cfg.Patience, "patience", 4*time.Minute, "count a missing message as lost when nothing has happened for this long")
 	cmd.AddCommand(

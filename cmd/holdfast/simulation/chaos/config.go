@@ -37,6 +37,9 @@ type Config struct {
 	// Serve also runs "holdfast serve", which moves parked messages into a database, and replays them from there.
 	Serve bool
 
+	// BlockedKeys keeps so many of Kafka's keys blocked during the faults that the consumers write pages.
+	BlockedKeys bool
+
 	// Replicas is the replication factor of the source stream on JetStream, or of the source topic on Kafka.
 	Replicas int
 

@@ -18,6 +18,11 @@ func (r *run) runFaults(ctx, signalCtx context.Context) error {
 			r.report.Skipped[f.name] = why
 		}
 	}
+	if r.BlockedKeys {
+		if err := r.blockKeys(ctx); err != nil {
+			return err
+		}
+	}
 	r.stopProducer = background(ctx, r.produce)
 	defer func() { r.stopProducer() }() // a closure, because the fault delete-parked replaces the producer
 	if err := r.awaitRecovery(ctx); err != nil {

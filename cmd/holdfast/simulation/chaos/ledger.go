@@ -24,6 +24,7 @@ const (
 	kindHeld    messageKind = "held"    // is postponed once, with holdfast.Hold
 	kindBad     messageKind = "bad"     // fails until it has been parked and replayed
 	kindHanging messageKind = "hanging" // its first attempt outlasts the timeout
+	kindBlocked messageKind = "blocked" // is held until the faults are over
 	kindKiller  messageKind = "killer"  // ends the process
 )
 

@@ -18,6 +18,8 @@ type Report struct {
 	Messages *Account `json:"messages"`
 	Plans    int      `json:"plans"` // how many replay jobs were started; see [Config.Serve]
 
+	BlockedKeys int `json:"blocked_keys,omitempty"` // how many had pages; see [Config.BlockedKeys]
+
 	// Problems are all reasons why OK is false, as sentences.
 	Problems []string `json:"problems"`
 }

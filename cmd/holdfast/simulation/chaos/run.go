@@ -50,6 +50,7 @@ type run struct {
 
 	consumers      []consumer
 	stopProducer   func()
+	releaseFile    string                // see [childConfig]
 	storeServer    *storeServer          // nil without [Config.Serve]
 	embeddedBroker *supervise.Supervisor // nil unless the run starts its own broker
 	embeddedURLs   chan string           // gets that broker's URL after each of its starts
@@ -98,6 +99,7 @@ func Run(signalCtx context.Context, cfg Config) (*Report, error) {
 		r.addProblem(err)
 	}
 	r.report.markUntriedSkipped()
+	r.addProblem(r.releaseBlockedKeys())
 	r.addProblem(withGrace(ctx, signalCtx, r.audit))
 	r.addProblem(r.cleanUp())
 	r.report.OK = len(r.report.Problems) == 0

@@ -24,6 +24,9 @@ func (r *run) setUp(ctx context.Context) (err error) {
 	} else {
 		err = r.setEndpoint(r.URL)
 	}
+	if err == nil && r.BlockedKeys {
+		err = r.prepareBlockedKeys()
+	}
 	if err == nil {
 		err = r.withDriver(ctx, func(d driver) error { return d.Login(ctx) })
 	}
@@ -107,7 +110,7 @@ func (r *run) startChildren(ctx context.Context) error {
 			Fail:   r.fail,
 			OnLine: func(line []byte) { r.ledger.recordCall(name, line) },
 			Command: func() *exec.Cmd {
-				cfg := childConfig{URL: r.endpoint.Load().url, Name: r.report.Name, Proxy: proxyAddress}
+				cfg := childConfig{URL: r.endpoint.Load().url, Name: r.report.Name, Proxy: proxyAddress, ReleaseFile: r.releaseFile}
 				return r.childCommand([]string{cfg.envEntry()}, "consumer")
 			},
 		}

@@ -11,7 +11,7 @@
 // dead-letter-rabbitmq.zip, binary-property.zip and inferred.zip each have one message with a rare header.
 // queue-names-*.zip have a failure store that knows a second spelling of a queue. kafka-in-place.zip has a ledger with a
 // tail, and notes of every kind. strict-*.zip have the counts of a strict order. half-done.zip has messages whose handler
-// has failed after its commit.
+// has failed after its commit. kafka-pages.zip has a ledger with pages, which list records and tails.
 package upgrade
 
 //test:servers packages rabbitmq4 postgres mariadb busy

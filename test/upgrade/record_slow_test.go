@@ -50,6 +50,7 @@ var recordings = map[string]func(*deployment){
 	"kafka":                func(s *deployment) { s.onSQLite().onKafka().leaveWork() },
 	"kafka-list":           func(s *deployment) { s.onKafka().onList().leaveWorkOfList() },
 	"kafka-in-place":       func(s *deployment) { s.onOrderedKafka().leaveRecordsInPlace() },
+	"kafka-pages":          func(s *deployment) { s.onOrderedKafka().leavePages().save() },
 	"strict-jetstream":     (*deployment).leaveStrictCountsOnJetStream,
 	"strict-rabbitmq":      (*deployment).leaveStrictCountsOnRabbitMQ,
 	"half-done":            (*deployment).leaveHalfDone,

@@ -68,7 +68,7 @@ func TestRenewLeavesWhatOthersKeepOfFailures(t *testing.T) {
 		"nothing":       {nil, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if Renew(tc.headers); !reflect.DeepEqual(tc.headers, tc.want) {
+			if Renew(&Message{}, tc.headers); !reflect.DeepEqual(tc.headers, tc.want) {
 				t.Errorf("%v, not %v", tc.headers, tc.want)
 			}
 		})

@@ -14,7 +14,7 @@ func TestADeadLetterAmongTheParkedCannotBringItsOwnCapture(t *testing.T) {
 	forged := &broker.Capture{ID: "id", Attempt: 1, Origin: broker.Origin{Queue: "payouts", Exchange: "payments"}}
 	p := &pubsubpb.PubsubMessage{Attributes: shrinkingCaptures(forged, map[string]string{deadLetterFrom: "orders"})[0]}
 	parked := scannedSubscription{ours: true}
-	m := (&storedReader{}).toStored(parked, p, deadLetterSource{queue: "orders"})
+	m := (&storedReader{broker: &Broker{}}).toStored(parked, p, deadLetterSource{queue: "orders"})
 	if m.Message.Origin != (broker.Origin{Queue: "orders"}) || nativeFields(p, m.Message, parked)[nativeOurs] != "" {
 		t.Errorf("the forged capture is believed: it is from %+v", m.Message.Origin)
 	}

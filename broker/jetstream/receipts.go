@@ -57,7 +57,7 @@ func (b *Broker) Collect(ctx context.Context, box string, limits broker.Batch, k
 	if err := c.makeConsumer(ctx, consumer, drainConfig(consumer, b.names.receiptSubject(box), want.Description)); err != nil {
 		return err
 	}
-	reader := &drainReader{conn: c, names: b.names, queue: consumer.String(), ref: queueRef{source: consumer}}
+	reader := &drainReader{formats: &b.formats, conn: c, names: b.names, queue: consumer.String(), ref: queueRef{source: consumer}}
 	if err := reader.open(ctx, consumer); err != nil {
 		return err
 	}

@@ -12,7 +12,8 @@ import (
 
 func TestLine_describes_the_message(t *testing.T) {
 	const want = `{"id":"A","body":"dGhlIGJvZHk=","attempt":2,"try":1,"lap":3,"redelivered":true,"queue":"orders",` +
-		`"headers":{"b ad":"x","bad":"a\nb","n":"7","tenant":"acme","umlaut":"ä"},"exchange":"shop","key":"orders.created",` +
+		`"headers":{"b ad":"x","bad":"a\nb","n":"7","tenant":"acme","umlaut":"ä"},` +
+		`"typed_headers":{"n":"{\"type\":\"int32\",\"value\":7}"},"exchange":"shop","key":"orders.created",` +
 		`"message_id":"m-1","correlation_id":"c-1","content_type":"application/json","inbox_type":"orders.created"}` + "\n"
 	if got := string(joinLine([][]byte{newWorkerRequest("A", message()).encode()}, false)); got != want {
 		t.Errorf("got  %swant %s", got, want)

@@ -37,7 +37,8 @@ type Leftover struct {
 	// Unchecked says why they could not be checked. It is empty if they have the value.
 	Unchecked string `json:"unchecked,omitempty"`
 
-	// Partial is true if they were read, and have the value only as part of a longer text. Unchecked then says so.
+	// Partial is true if they were read, and have the value in a way that may be another person's, as in a longer
+	// text. Unchecked then says how.
 	Partial bool `json:"partial,omitempty"`
 
 	// Next tells a person what to do. Command is the command to which it refers, if any.

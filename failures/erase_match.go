@@ -22,9 +22,25 @@ import (
 // This file says whether a message has the value that is to be erased, either in one field or anywhere, even if the
 // policy hides that part. Stored messages and those on a broker get the same answer. Start at [valueFinder.inMessage].
 
-// errPartOfText reports a match that may be another person's. The search finds ada@example.org in the file name
-// ada@example.org.pdf, but also in x.ada@example.org. And without spaces, 王伟 is the start of the name 王伟明.
-var errPartOfText = errors.New("the value is there only as part of a longer text, such as a file name or another address")
+// unsureMatchError reports a message that was read and has the value, but that may be another person's.
+type unsureMatchError string
+
+func (e unsureMatchError) Error() string { return string(e) }
+
+const (
+	// The search finds ada@example.org in the file name ada@example.org.pdf, but also in x.ada@example.org. And without
+	// spaces, 王伟 is the start of the name 王伟明.
+	errPartOfText  unsureMatchError = "the value is there only as part of a longer text, such as a file name or another address"
+	errInBase64    unsureMatchError = "a part in Base64 seems to have the value"
+	errNestedField unsureMatchError = "the value is in a field of the same name, within a nested or encoded document"
+)
+
+// Any Base64 has a short value somewhere by chance, if there is enough of it. So a value of fewer than minTellingBytes
+// counts only amid minTextAroundShort readable bytes, or if the whole run is readable, and is never certain there.
+const (
+	minTellingBytes    = 8
+	minTextAroundShort = 32
+)
 
 // valueFinder looks for the value of one request in one message after the other.
 type valueFinder struct {
@@ -39,7 +55,7 @@ type valueFinder struct {
 
 // erasureFindings is what a [valueFinder] has learnt so far, besides its answer for each message.
 type erasureFindings struct {
-	HasField  bool // some message has the request's field, with any value
+	HasField  bool // some message has the request's field with any value, or the value in such a field further in
 	Uncertain []UncertainMatch
 }
 
@@ -64,7 +80,7 @@ func newValueFinder(request ErasureRequest) (*valueFinder, error) {
 }
 
 // inMessage reports whether a message has the value for certain. If not, doubt says why it may have it all the same:
-// it has the value within a longer text, or a part of it could not be read.
+// it is an [unsureMatchError], or says that a part could not be read.
 func (f *valueFinder) inMessage(m *broker.Stored) (found bool, doubt error) {
 	look := f.inAnyPart
 	if name, isHeader := strings.CutPrefix(f.Field, "header."); isHeader {
@@ -121,15 +137,42 @@ func (f *valueFinder) inAnyPart(m *broker.Stored) (found bool, doubt error) {
 			texts = append(texts, headerText(header))
 		}
 	}
+	if slices.ContainsFunc(texts, f.whole.CertainlyIn) {
+		return true, nil
+	}
+	found, doubt = f.inBase64(texts)
 	switch {
-	case slices.ContainsFunc(texts, f.whole.CertainlyIn):
+	case found:
 		return true, nil
 	case slices.ContainsFunc(slices.Concat(texts, parsed.searchableTexts(body.Text)), f.mayBeIn):
 		return false, errPartOfText
 	case errors.Is(err, content.ErrNotOpened): // any other error of the tree leaves the text readable
-		return false, err
+		return false, cmp.Or(doubt, err)
 	}
-	return false, body.Unread()
+	return false, cmp.Or(doubt, body.Unread())
+}
+
+// inBase64 looks for the value in each run of Base64 that the texts have.
+func (f *valueFinder) inBase64(texts []string) (found bool, doubt error) {
+	isTelling, minFragment := len(f.Value) >= minTellingBytes, minTextAroundShort
+	if isTelling {
+		minFragment = max(minTellingBytes, utf8.RuneCountInString(f.Value))
+	}
+	for _, text := range texts {
+		decoded, err := content.Base64Texts(text, minFragment)
+		doubt = cmp.Or(doubt, err)
+		for _, d := range decoded {
+			switch {
+			case isTelling && d.Whole && f.whole.CertainlyIn(d.Text):
+				return true, nil
+			case f.mayBeIn(d.Text):
+				doubt = errInBase64
+			case isTelling && !d.Whole && strings.Contains(strings.ToLower(d.Text), strings.ToLower(f.Value)):
+				doubt = errInBase64 // the letters next to it may be chance bytes
+			}
+		}
+	}
+	return false, doubt
 }
 
 func (f *valueFinder) is(text string) bool {
@@ -139,13 +182,20 @@ func (f *valueFinder) is(text string) bool {
 // inField compares the value with the forms of one field.
 func (f *valueFinder) inField(forms ...string) (found bool, doubt error) {
 	f.HasField = true
+	return f.inForms(forms)
+}
+
+func (f *valueFinder) inForms(forms []string) (found bool, doubt error) {
 	if slices.ContainsFunc(forms, f.is) {
 		return true, nil
 	}
 	if slices.ContainsFunc(forms, f.mayBeIn) {
 		return false, errPartOfText
 	}
-	return false, nil
+	if found, doubt = f.inBase64(forms); found { // the field has more than the value, as a token does
+		return false, errInBase64
+	}
+	return false, doubt
 }
 
 func (f *valueFinder) inHeader(m *broker.Message, wanted string) (found bool, doubt error) {
@@ -166,14 +216,14 @@ func (f *valueFinder) inHeader(m *broker.Message, wanted string) (found bool, do
 func (f *valueFinder) inBodyField(m *broker.Stored) (found bool, doubt error) {
 	body := content.Decode(m.Message)
 	tree, doubt := body.OpenedTree()
+	path := strings.ReplaceAll(strings.TrimPrefix(f.Field, "body."), `"`, "")
 	if tree == nil && len(body.Text) > 0 {
 		if body.Unread() == nil && utf8.Valid(body.Text) && !f.mayBeIn(string(body.Text)) {
-			return false, nil // whatever its fields are meant to be, none has the value
+			// Whatever its fields are meant to be, none has the value, unless it is encoded.
+			return false, f.inNested(&content.Value{Kind: content.String, Text: string(body.Text)}, m.Message, path)
 		}
 		return false, cmp.Or(doubt, errors.New("its body is a text without fields"))
 	}
-	quotedPath := strings.TrimPrefix(f.Field, "body.")
-	path := strings.ReplaceAll(quotedPath, `"`, "")
 	tree.At(path, func(v *content.Value) {
 		switch scalar := v.Scalar(); {
 		case v.Kind == content.Unreadable:
@@ -186,7 +236,36 @@ func (f *valueFinder) inBodyField(m *broker.Stored) (found bool, doubt error) {
 			found, doubt = found || inThis, cmp.Or(doubt, doubtOfThis)
 		}
 	})
-	return found, doubt
+	if found || doubt != nil {
+		return found, doubt
+	}
+	return false, f.inNested(tree, m.Message, path)
+}
+
+// inNested returns a doubt if the value is in a field whose path only ends like the wanted one, in the body or in a
+// document that a header has. That is probably the same person, as in an envelope, but it is not the field that was named.
+func (f *valueFinder) inNested(body *content.Value, m *broker.Message, path string) (doubt error) {
+	parts := []*content.Value{body}
+	for _, header := range m.Headers {
+		parts = append(parts, &content.Value{Kind: content.String, Text: headerText(header)})
+	}
+	for _, part := range parts {
+		err := part.AtAnyDepth(path, func(v *content.Value) {
+			if scalar := v.Scalar(); scalar != nil {
+				if found, unsure := f.inForms(scalar.Forms()); found || isUnsureMatch(unsure) {
+					f.HasField = true // so its name is not mistyped
+					doubt = errNestedField
+				}
+			}
+		})
+		doubt = cmp.Or(doubt, err)
+	}
+	return doubt
+}
+
+func isUnsureMatch(doubt error) bool {
+	_, ok := errors.AsType[unsureMatchError](doubt)
+	return ok
 }
 
 func headerText(header any) string {

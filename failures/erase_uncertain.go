@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -71,8 +70,9 @@ func (f *valueFinder) decide(m UncertainMatch, doubt error, undecided *undecided
 		m.Decision = decidedAlso
 	case oneOf(m.Name, f.Keep...):
 		m.Decision = decidedKeep
-	case errors.Is(doubt, errPartOfText):
+	case isUnsureMatch(doubt):
 		undecided.partial++
+		undecided.partialCauses = unchecked.JoinCauses(undecided.partialCauses, m.Cause)
 	default:
 		undecided.unreadable++
 		undecided.causes = unchecked.JoinCauses(undecided.causes, m.Cause)
@@ -86,6 +86,7 @@ func (f *valueFinder) decide(m UncertainMatch, doubt error, undecided *undecided
 // undecidedMatches counts the uncertain messages of one place about which the person has not decided.
 type undecidedMatches struct {
 	partial, unreadable int64
+	partialCauses       string
 	causes              string // of the unreadable ones
 }
 
@@ -93,7 +94,7 @@ type undecidedMatches struct {
 func (u undecidedMatches) leftovers(place Leftover) (left []Leftover) {
 	place.Next = "Read each, and say whether it is this customer's or somebody else's"
 	if l := place; u.partial > 0 {
-		l.Count, l.Unchecked, l.Partial = u.partial, errPartOfText.Error(), true
+		l.Count, l.Unchecked, l.Partial = u.partial, u.partialCauses, true
 		left = append(left, l)
 	}
 	if l := place; u.unreadable > 0 {

@@ -12,7 +12,7 @@ import (
 // minBase64Length keeps a short word or id from being taken for Base64.
 const minBase64Length = 8
 
-// ErrNotOpened means that [Body.OpenedTree] has left some Base64 as it is.
+// ErrNotOpened means that some Base64, or a document within a string, was left as it is.
 var ErrNotOpened = errors.New("a part of it in Base64 is damaged, too large, or has too many layers")
 
 // OpenedTree is [Body.Tree] for a caller that must not overlook a value, as an erasure. It also decodes each string
@@ -27,7 +27,7 @@ func (b Body) OpenedTree() (*Value, error) {
 	return tree, cmp.Or(err, opener.err)
 }
 
-// base64Opener decodes the strings of one tree, within the limits of one body.
+// base64Opener decodes the Base64 in one tree or text, within the limits of one body.
 type base64Opener struct {
 	formats   *formats.Formats // those of the body
 	bytesLeft int
@@ -45,17 +45,12 @@ func (o *base64Opener) open(v *Value, layersLeft int) {
 	if data == nil {
 		return
 	}
-	if layersLeft == 0 || o.bytesLeft <= 0 {
+	if layersLeft == 0 {
 		o.err = ErrNotOpened
 		return
 	}
-	inner := Decode(&broker.Message{Body: data, Formats: o.formats})
-	o.bytesLeft -= len(inner.Text)
-	if inner.Problem != nil && inner.Form() == "" {
-		// An id or a key may begin like zlib or MessagePack by chance. The marks of gzip and zstd are too long for that.
-		if name := compressionOf(data, ""); name == "gzip" || name == "zstd" {
-			o.err = ErrNotOpened
-		}
+	inner, ok := o.decode(data)
+	if !ok {
 		return
 	}
 	v.Encoded = string(inner.Text)
@@ -64,6 +59,24 @@ func (o *base64Opener) open(v *Value, layersLeft int) {
 		own := *v
 		v.Kind, v.Own, v.Children = Object, &own, fields.Children
 	}
+}
+
+// decode reads the bytes that some Base64 encodes as a body, and reports whether they are one.
+func (o *base64Opener) decode(data []byte) (inner Body, ok bool) {
+	if o.bytesLeft <= 0 {
+		o.err = ErrNotOpened
+		return Body{}, false
+	}
+	inner = Decode(&broker.Message{Body: data, Formats: o.formats})
+	if inner.Problem != nil && inner.Form() == "" {
+		// An id or a key may begin like zlib or MessagePack by chance. The marks of gzip and zstd are too long for that.
+		if name := compressionOf(data, ""); name == "gzip" || name == "zstd" {
+			o.err = ErrNotOpened
+		}
+		return Body{}, false
+	}
+	o.bytesLeft -= len(inner.Text)
+	return inner, true
 }
 
 // base64Body returns the bytes of a string in Base64 if they begin like a body that needs no schema, and otherwise nil.

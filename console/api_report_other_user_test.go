@@ -110,6 +110,12 @@ func TestAConsumerOfAnotherUserObeysAPauseAndIsNotCounted(t *testing.T) {
 	t.Cleanup(running.Wait)
 	testenv.Eventually(t, time.Minute, "the consumer has serve's answer", func() bool { return consumer.Health().Ready() })
 
+	alone, err := s.store.SourceQueues().Detail(t.Context(), incident.Survey{}, ordersOnMain, time.Hour)
+	s.must(err)
+	if got := alone.Confirmation(); !strings.HasPrefix(got, "Not confirmed") || !strings.Contains(got, "another local user may obey") {
+		t.Errorf("with only that consumer: %s", got)
+	}
+
 	// The batch that stores an admitted report would have the other one too.
 	admitted := httptest.NewServer(s.console)
 	defer admitted.Close()

@@ -49,7 +49,7 @@ func TestEachResumeSaysWhatElseStopsTheQueue(t *testing.T) {
 	for _, step := range []struct{ action, want string }{
 		{"queue/pause?accept_risk=unknown-limits&", ">paused</span>"},
 		{"outages/resume?", "<code>holdfast queue resume billing</code>"},
-		{"queue/resume?", "the broker sees no consumer of billing"},
+		{"queue/resume?", "the broker sees no consumer of billing, but a consumer may leave its queue while it is paused"},
 	} {
 		answer := doRequest(h, "admin", http.MethodPost, step.action+"broker=main&queue=billing&why=fixed")
 		next := strings.TrimLeft(answer.Header().Get("Location"), "./")

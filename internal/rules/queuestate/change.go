@@ -120,7 +120,7 @@ func (q *Queue) pauseWarnings(c Change) (warnings []string, err error) {
 	// In these texts, "it" is serve, the monitoring server, which looks up the limits.
 	whyUnknown := "it has not looked yet, so try again shortly"
 	if len(q.Replicas.reporting()) == 0 {
-		whyUnknown = "no replica reports to serve, so it does not look, and no consumer would obey"
+		whyUnknown = "it looks only if it knows a replica of the queue, and it knows none"
 	}
 	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: whyUnknown})
 	var refused RiskError

@@ -89,9 +89,10 @@ func (d Detail) missingReports() []Obstacle {
 }
 
 // WithoutConsumer returns the obstacle for a queue on which the broker counts no consumer. Its service may still be
-// running, because a paused consumer may leave its queue.
+// running, because a paused consumer may leave its queue, and serve does not know those of other local users.
 func WithoutConsumer(queue string) Obstacle {
-	return Obstacle{Text: "the broker sees no consumer of " + queue + ": start its service. If that runs, its log says whether it is paused"}
+	return Obstacle{Text: "the broker sees no consumer of " + queue + ", but a consumer may leave its queue while it is paused. " +
+		"If work does not go on within a minute, check that its service runs, and whether its log says that it is paused"}
 }
 
 // obstacle returns an obstacle whose text begins with the queue's name, and whose command is "holdfast VERB QUEUE".

@@ -186,7 +186,11 @@ func (s Status) EmptyIn() time.Duration { return time.Duration(s.EmptyInSeconds)
 // keep may obey or not, so the text claims nothing about it.
 func (s Status) Confirmation() string {
 	if s.Reporting+s.Silent == 0 {
-		return "No replica reports to serve, so none has confirmed it"
+		const unconfirmed = "Not confirmed, because no replica is known to serve"
+		if s.Control.Paused() {
+			return unconfirmed + "; a consumer of another local user may obey the pause all the same, and then logs that"
+		}
+		return unconfirmed
 	}
 	return fmt.Sprintf("Confirmed by %d of %s known to serve; any other consumer is not counted", s.Confirmed, textfmt.Count(s.Reporting+s.Silent, "replica"))
 }

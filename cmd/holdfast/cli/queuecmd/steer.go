@@ -88,9 +88,10 @@ func (f *queueFlags) reportOnReplicas(ctx context.Context, store *storesession.S
 		defer store.NoteObstacles(detail.Obstacles(), f.brokerName) // Below the result, name whatever else still stops the queue.
 	}
 	settings := strings.Join(detail.Control.Settings(), ", ")
-	nobodyApplies := detail.Reporting == 0 && settings != "" // No replica reports, so none confirms the pause or limit.
-	if detail.Confirmed < detail.Reporting || nobodyApplies {
-		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", detail.Confirmation(), textfmt.ShellOperands(queue.Queue)))
+	// A consumer that serve does not know may obey a pause. But a script must not go on as if the queue stood still.
+	nobodyConfirms := detail.Reporting == 0 && settings != ""
+	if detail.Confirmed < detail.Reporting || nobodyConfirms {
+		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s. See holdfast queue show %s", detail.Confirmation(), textfmt.ShellOperands(queue.Queue)))
 	}
 	return store.ReportAction(string(change.Action), queue.Queue, fmt.Sprintf("%s is %s. %s", queue.Queue, cmp.Or(settings, "not paused or limited"), detail.Confirmation()))
 }
@@ -114,8 +115,9 @@ func (f *queueFlags) newPause(r *cmdutil.Runtime) *cobra.Command {
 			"pause until you end it. A TTL or a length limit can delete the backlog meanwhile, so pause refuses such a\n" +
 			"queue until you accept the risk. It cannot see an expiration that a producer sets on each message.\n\n" +
 			"On RabbitMQ and JetStream, a paused queue has no consumer, so the doctor reports one as missing.\n\n" +
-			"The exit code is 1 if no replica reports, or if one has not confirmed within 20 seconds. The pause is\n" +
-			"saved all the same.",
+			"The exit code is 1 if serve knows no replica, or if one has not confirmed within 20 seconds. The pause is\n" +
+			"saved all the same. A serve without a sign-in does not know the consumers of other local users: they obey\n" +
+			"a pause, but cannot confirm it.",
 		Example: "  holdfast queue pause orders --why 'bad deploy'",
 		Args:    storesession.ExactArgs(1),
 	}

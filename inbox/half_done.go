@@ -1,14 +1,18 @@
 package inbox
 
 // The caller of [Once] owns the transaction, so it can commit the record and then fail. Its retry would be skipped as a
-// duplicate. The consumer parks such a message as possibly half done, and this file gives it the facts for that.
+// duplicate. The consumer parks such a message as possibly half done, and this file gives it the facts for that. The same
+// happens if the function of a [Batch] commits, although it must not.
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/store"
 )
 
 // OnceOption is an option of [Once].
@@ -57,4 +61,30 @@ func afterForgetting(err error) handlercall.InboxUse {
 		return handlercall.RolledBack
 	}
 	return handlercall.Recorded
+}
+
+// reportOfBatch begins the report on the records of a Batch. A message that may be half done always comes alone.
+func reportOfBatch(ctx context.Context, items []batchItem) onceReport {
+	if len(items) != 1 || items[0].record.ID == "" {
+		return onceReport{}
+	}
+	return reportOf(ctx, messageKey{items[0].record.Consumer, items[0].record.ID}, nil)
+}
+
+// afterFailedBatch returns the error of a Batch whose function has failed with err. If that function has ended the
+// transaction itself, it may have committed the records of all messages, so all of them fail.
+func afterFailedBatch(ctx context.Context, tx store.InboxTx, items []batchItem, err error) error {
+	hasEnded := errors.Is(tx.Savepoint(ctx), sql.ErrTxDone) && ctx.Err() == nil // database/sql rolls back when ctx ends
+	if !hasEnded {
+		return err
+	}
+	handlercall.MemoOf(ctx).AddInboxUse(handlercall.Recorded)
+	if listed, isPerMessage := err.(batching.RolledBack); isPerMessage { //nolint:errorlint // Batch.apply makes them
+		err = listed[0].Err
+	}
+	failed := make(batching.RolledBack, len(items))
+	for i, item := range items {
+		failed[i] = batching.Failure{Message: item.message, Err: err}
+	}
+	return failed
 }

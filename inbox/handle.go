@@ -16,8 +16,8 @@ import (
 // without an id ([Of]) is parked. The stores' InTx and InSQLTx return a transaction: see [Batch].Transaction.
 //
 // An error of apply rolls everything back, and is the message's verdict. If the commit fails, or apply has ignored an error
-// that ended the transaction, the message is retried. apply must not commit: that would record a message that is half done.
-// It may add to the outbox, and call [Latest], [Sequence] and [SetAside], with the context that it receives.
+// that ended the transaction, the message is retried. apply must not commit. If it does, and then fails, the message is
+// parked with [holdfast.ReasonHalfDone]. It may add to the outbox, and call [Latest], [Sequence] and [SetAside], with the context that it receives.
 //
 // For other formats, or for ids of your own, use [Batch.HandleOne].
 func Handle[Tx, Body any](

@@ -70,7 +70,8 @@ type InboxTx interface {
 	// SetLaterPlaces replaces [Handled].Later of a record that RecordInbox has returned in this transaction.
 	SetLaterPlaces(ctx context.Context, consumer, id string, later InboxPlaces) error
 
-	// Savepoint sets the inbox's savepoint, of which a transaction has one at a time.
+	// Savepoint sets the inbox's savepoint, of which a transaction has one at a time. If the transaction has ended,
+	// the error wraps sql.ErrTxDone, where the store can tell.
 	Savepoint(ctx context.Context) error
 
 	// EndSavepoint ends that savepoint. With rollBack, it first takes back all writes since, and the transaction can go on

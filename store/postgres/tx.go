@@ -2,6 +2,9 @@ package postgres
 
 import (
 	"context"
+	"database/sql"
+	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
@@ -30,7 +33,11 @@ func (t *Tx) Unwrap() any { return t.conn.handle() }
 
 // Savepoint implements [store.InboxTx].
 func (t *Tx) Savepoint(ctx context.Context) error {
-	return classify("setting a savepoint", "", t.conn.control(ctx, "SAVEPOINT holdfast_once"))
+	err := t.conn.control(ctx, "SAVEPOINT holdfast_once")
+	if errors.Is(err, pgx.ErrTxClosed) || sqlState(err) == codeNoTransaction {
+		err = fmt.Errorf("%w: %w", sql.ErrTxDone, err)
+	}
+	return classify("setting a savepoint", "", err)
 }
 
 // EndSavepoint implements [store.InboxTx].

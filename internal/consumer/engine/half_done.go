@@ -197,11 +197,11 @@ func beginInboxUse(batch *handlercall.Memo, calls []*batchCall) {
 }
 
 // shareInboxUse gives the facts about a call of the BatchHandler to the messages that they may concern. Nothing says
-// whose a record is, so in a larger batch those are the ones that the handler has marked as failed, and then committed.
+// whose a record is, so in a larger batch those are the ones that the handler or inbox.Batch has listed as failed.
 // After an error of the whole batch, a record may be that of a message which is complete, in a transaction of its own.
 func shareInboxUse(batch *handlercall.Memo, calls []*batchCall, result batching.Result) {
 	for i, c := range calls {
-		if len(calls) == 1 || (result.Err == nil && result.Failed[i] != nil) {
+		if len(calls) == 1 || ((result.Err == nil || result.RolledBack) && result.Failed[i] != nil) {
 			handlercall.MemoOf(c.ctx).AddInboxUse(batch.InboxUse())
 		}
 	}

@@ -6,10 +6,14 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
@@ -126,4 +130,53 @@ func TestHandle_begins_no_transaction_for_a_malformed_body(t *testing.T) {
 	if got := (holdfast.Policy{}).Outcome(err, 1); got.Reason != broker.ReasonMalformed {
 		t.Errorf("%+v: %v", got, err)
 	}
+}
+
+// A helper commits the transaction that it was given, and the handler's next statement fails.
+func TestBatch_parks_what_its_function_has_committed_itself(t *testing.T) {
+	onDatabases(t, []string{onPostgres}, func(t *testing.T, at dbAddress, _ *service) {
+		tables := postgres.Layout{Schema: at.Schema}
+		pool, err := pgxpool.New(t.Context(), at.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer pool.Close()
+		db := stdlib.OpenDBFromPool(pool)
+		defer db.Close()
+		withPgx := func(end func(context.Context, pgx.Tx) error) holdfast.BatchHandler {
+			return inbox.Batch[pgx.Tx]{Consumer: consumer, Transaction: tables.InTx(pool), Each: func(ctx context.Context, tx pgx.Tx, m *holdfast.Message) error {
+				if strings.HasSuffix(m.ID, "/1") {
+					return errors.Join(end(ctx, tx), errors.New("the second half has failed"))
+				}
+				return nil
+			}}.Handle
+		}
+		for name, handler := range map[string]holdfast.BatchHandler{
+			"pgx": withPgx(func(ctx context.Context, tx pgx.Tx) error { return tx.Commit(ctx) }),
+			"plain SQL": withPgx(func(ctx context.Context, tx pgx.Tx) error {
+				_, err := tx.Exec(ctx, "COMMIT")
+				return err
+			}),
+			"database/sql": inbox.Batch[*sql.Tx]{Consumer: consumer, Transaction: tables.InSQLTx(db), All: func(ctx context.Context, tx *sql.Tx, _ []*holdfast.Message) error {
+				_ = tx.Commit()
+				_, err := tx.ExecContext(ctx, "SELECT 1")
+				return err
+			}}.Handle,
+		} {
+			if books := consumeInBatches(t, handler, name+"/alone/1"); books.Parked != 1 {
+				t.Errorf("%s, alone: %+v", name, books)
+			}
+			// The broker may bring a message too late for the first one's batch.
+			var shared atomic.Int64
+			counting := func(ctx context.Context, batch []*holdfast.Message) error {
+				if slices.ContainsFunc(batch, func(m *holdfast.Message) bool { return m.ID == name+"/1" }) {
+					shared.CompareAndSwap(0, int64(len(batch)))
+				}
+				return handler(ctx, batch)
+			}
+			if books := consumeInBatches(t, counting, name+"/1", name+"/2", name+"/3"); books.Parked < shared.Load() {
+				t.Errorf("%s, in a batch of %d: %+v", name, shared.Load(), books)
+			}
+		}
+	})
 }

@@ -27,8 +27,11 @@ var inboxDatabases = map[language]clientNames{
 	},
 }
 
+// nodeDrivers are the clients whose statements pass through a stand-in for the connection.
+var nodeDrivers = []string{"pg", "mysql2", "connector", "drizzle"}
+
 var inboxFaults = slices.Concat(transactionFaults, strings.Fields(`caught_early_deadlock caught_timeout helper_commits helper_rolls_back
-	helper_begins_again publishes deletes_record sends_commit sends_rollback returns_error id_from_body in_test`))
+	helper_begins_again publishes calls_once deletes_record sends_commit sends_rollback returns_error id_from_body in_test`))
 
 func withEachInbox(t *testing.T, test func(*testing.T, *service)) {
 	for l := range inboxDatabases {
@@ -47,7 +50,7 @@ type inboxOutcome struct {
 
 // wantedOutcome is one payment and one event, unless a part of the work may have been committed without the rest.
 func (s *service) wantedOutcome(client, fault string) inboxOutcome {
-	refusesSQL := s.language == node && slices.Contains([]string{"pg", "mysql2", "connector"}, client)
+	refusesSQL := s.language == node && slices.Contains(nodeDrivers, client)
 	autocommits := (s.language == node && !refusesSQL) || // after a ROLLBACK in plain SQL
 		(!s.onMySQL && slices.Contains([]string{"asyncpg_pool", "psycopg2_pool", "engine", "async_sessionmaker"}, client))
 	hidesDeadlock := client == "prisma" && s.onMySQL
@@ -76,6 +79,12 @@ func TestInbox_pays_each_order_once_with_each_client(t *testing.T) {
 			first, faults := len(orders), inboxFaults
 			if s.language == node && client != "prisma" { // whose statements the package cannot hold back
 				faults = append([]string{"queued_deadlock"}, faults...)
+			}
+			if s.language == node {
+				faults = append([]string{"late_branch"}, faults...)
+			}
+			if s.language == node && slices.Contains(nodeDrivers, client) {
+				faults = append([]string{"forgets_await"}, faults...)
 			}
 			for _, fault := range faults {
 				orders = append(orders, fmt.Sprintf("%s/%s/%d", client, fault, len(orders)))

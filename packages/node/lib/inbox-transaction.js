@@ -92,13 +92,17 @@ function ofDriver(connection) {
   /** @type {Error | undefined} */
   let refusal;
   let isLent = true;
+  let running = 0; // statements
   /** @type {(name: string, method: Function) => Function} */
   const checked = (name, method) => (/** @type {any[]} */ ...args) => {
     if (!isLent) throw new Error("the handler of this transaction has ended");
     const sql = name === "query" || name === "execute" ? (args[0]?.sql ?? args[0]?.text ?? args[0]) : undefined;
     const ending = typeof sql === "string" ? endingStatement.exec(sql)?.[1] : undefined;
     if (ending || endingMethods.has(name)) throw (refusal ??= refusalOf(ending ? `send ${ending.toUpperCase()}` : `call ${name}`));
-    return method.apply(connection, args);
+    const answer = method.apply(connection, args);
+    if (!(answer instanceof Promise)) return answer;
+    running++;
+    return answer.finally(() => running--);
   };
   /** @type {Map<string | symbol, unknown>} commits.js or a library may wrap a method, which must not outlast the stand-in */
   const replaced = new Map();
@@ -116,16 +120,33 @@ function ofDriver(connection) {
     async lend(work) {
       await work(standIn).finally(() => (isLent = false));
       if (refusal) throw refusal;
+      if (running > 0) throw new Error("the handler has returned while one of its statements is running, so a part of its work may be missing: await all of it");
     },
   };
 }
 
 /**
- * Lends an ORM's transaction. Knex and Sequelize refuse all statements after a rollback, so that may pass. Drizzle and
- * Prisma have no method that commits.
+ * Unlike the other ORMs, Drizzle sends statements after the end of their transaction. So the handler gets a copy of the
+ * transaction, which uses the stand-in for the connection.
+ * @type {(transaction: any) => Owned}
+ */
+function ofDrizzle(transaction) {
+  const owned = ofDriver(transaction.session.client);
+  /** @param {unknown} client */
+  function copyWith(client) {
+    const session = Object.assign(Object.create(transaction.session), { client });
+    return Object.assign(Object.create(transaction), { session, _: { ...transaction._, session } });
+  }
+  return { ...owned, transaction, lend: (work) => owned.lend((standIn) => work(copyWith(standIn))) };
+}
+
+/**
+ * Lends an ORM's transaction. Knex and Sequelize refuse all statements after a rollback, so that may pass. Prisma has no
+ * method that commits.
  * @type {(transaction: any) => Owned}
  */
 function ofORM(transaction) {
+  if (isDriver(transaction.session?.client ?? {})) return ofDrizzle(transaction);
   const hasEnded = () => Boolean(transaction.isTransaction ? transaction.isCompleted() : transaction.afterCommit && transaction.finished);
   const runner = transaction.queryRunner; // of TypeORM, whose methods also end the savepoints of nested transactions
   const depth = runner?.transactionDepth;

@@ -14,7 +14,7 @@ const { ReceivedMessage } = require("./message");
 const { oneAtATime } = require("./one-at-a-time");
 const { placeOf } = require("./places");
 const { isRunningAgain, noteAnswer } = require("./records");
-const { checkedIdentifier, inboxId, record, throwVerdict } = require("./sql");
+const { checkedIdentifier, inboxId, record, recordName, throwVerdict } = require("./sql");
 const { asKey } = require("./text");
 const { Park } = require("./verdicts");
 
@@ -71,9 +71,11 @@ class Delivery {
   #message;
   #id;
   #place;
+  #recordName;
   #isFirst = false; // the database has made a new record
   #isCommitting = false;
   #hasCommittedEarly = false;
+  #isCommitted = false; // as far as the ORM tells
 
   /**
    * @param {Inbox} inbox
@@ -85,6 +87,7 @@ class Delivery {
     this.#message = message;
     this.#id = id;
     this.#place = placeOf(message);
+    this.#recordName = recordName(inbox.schema, inbox.name, id);
   }
 
   /** @type {(database: unknown, work: (transaction: any) => Promise<unknown>) => Promise<void>} */
@@ -93,7 +96,7 @@ class Delivery {
       await inTransaction(database, this.#message, (owned) => this.#apply(owned, work));
     } catch (error) {
       const mayHaveUsedPermission = this.#isCommitting && isRunningAgain(this.#message); // which is good for one commit
-      if (this.#hasCommittedEarly || mayHaveUsedPermission) this.#report(true);
+      if (this.#hasCommittedEarly || this.#isCommitted || mayHaveUsedPermission) this.#report(true);
       throw error;
     }
   }
@@ -107,7 +110,8 @@ class Delivery {
     try {
       if (!(await this.#record(client))) return;
       hasCalled = true;
-      await oneAtATime(client, () => ReceivedMessage.insideInbox(this.#message, () => owned.lend(work)));
+      owned.transaction.afterCommit?.(() => (this.#isCommitted = true)); // Sequelize then runs the handler's hooks, which can fail
+      await oneAtATime(client, () => ReceivedMessage.insideInbox(this.#message, this.#recordName, () => owned.lend(work)));
       // A handler may return early at its timeout, without the rest of its work.
       this.#message.signal.throwIfAborted();
       await this.#check(client, savepoint.release);
@@ -136,7 +140,7 @@ class Delivery {
 
   /** @param {boolean} isFirst */
   #report(isFirst) {
-    return noteAnswer(this.#message, isFirst, { record: JSON.stringify([this.#inbox.schema, this.#inbox.name, this.#id]) });
+    return noteAnswer(this.#message, isFirst, { record: this.#recordName });
   }
 
   /** @type {(client: Client, release: string) => Promise<void>} */

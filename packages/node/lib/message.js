@@ -14,7 +14,8 @@ class ReceivedMessage {
   #callId;
   /** @type {Result["published"] | undefined} what publish has collected; undefined once the handler has ended */
   #published = [];
-  #isInsideInbox = false;
+  /** @type {string | undefined} while it is inside an Inbox, the name of its record there */
+  #inboxRecord;
   #testTransaction;
 
   /**
@@ -60,7 +61,7 @@ class ReceivedMessage {
   /** @type {Message["publish"]} */
   publish = (body, options) => {
     if (!this.#published) throw new Error("the handler of this message has ended, so it can publish no more");
-    if (this.#isInsideInbox) {
+    if (this.#inboxRecord) {
       throw new Error(
         "message.publish would send only after the inbox's commit, and if that failed, the retry would be skipped as a duplicate: " +
           "call addToOutbox with the handler's transaction",
@@ -85,12 +86,17 @@ class ReceivedMessage {
 
   /**
    * Runs work, and refuses publish meanwhile.
-   * @type {(message: Message, work: () => Promise<void>) => Promise<void>}
+   * @type {(message: Message, record: string, work: () => Promise<void>) => Promise<void>}
    */
-  static async insideInbox(message, work) {
+  static async insideInbox(message, record, work) {
     const received = /** @type {ReceivedMessage} */ (message);
-    received.#isInsideInbox = true;
-    await work().finally(() => (received.#isInsideInbox = false));
+    received.#inboxRecord = record;
+    await work().finally(() => (received.#inboxRecord = undefined));
+  }
+
+  /** @type {(message?: Message) => string | undefined} */
+  static inboxRecordOf(message) {
+    return message && #inboxRecord in message ? message.#inboxRecord : undefined;
   }
 
   /**

@@ -10,11 +10,12 @@ const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
 const { guardTransaction, watchRecords } = require("./commits");
+const { ReceivedMessage } = require("./message");
 const { callAdd, callOnce, wholeErrorOnMySQL } = require("./mysql");
 const { withReceivedValues } = require("./passed-headers");
 const { placeOf } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
-const { noteAnswer } = require("./records");
+const { inboxUseOf, noteAnswer } = require("./records");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
 const { Hold, Outage, Park } = require("./verdicts");
@@ -138,16 +139,25 @@ function record(client, schema, consumer, id, place) {
   return selectValue(client, `${quoted(schema)}.once($1, $2, $3, $4, 9)`, [consumer, id, place.queue, place.type]);
 }
 
+/** @type {(schema: string, consumer: string, id: unknown) => string} */
+function recordName(schema, consumer, id) {
+  return JSON.stringify([schema, consumer, asKey("the id", id)]);
+}
+
 /** @type {typeof declared.once} */
 async function once(transaction, consumer, message, { schema = "holdfast", doneAtCommit } = {}) {
   const id = inboxId(message);
   const place = placeOf(message);
+  const name = recordName(schema, consumer, id);
+  if (ReceivedMessage.inboxRecordOf(inboxUseOf(message)?.messageOf(message)) === name) {
+    throw new Error("the handler's Inbox has already recorded this message, so once would call it a duplicate: remove the call of once");
+  }
   const isNew = await write(transaction, async (client) => {
     const answer = await record(client, schema, consumer, id, place).catch((error) => throwVerdict(error, client, schema));
     if (typeof answer !== "boolean") return answer;
     // Prisma hides its connection, but makes an object for each transaction.
     const about = client.driver ? { watched: watchRecords(client.driver) } : { transaction: client.cannotReadProcedures ? transaction : undefined };
-    return noteAnswer(message, answer, { ...about, doneAtCommit, record: JSON.stringify([schema, consumer, asKey("the id", id)]) });
+    return noteAnswer(message, answer, { ...about, doneAtCommit, record: name });
   });
   // An unreadable answer must not count as "duplicate", which would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");
@@ -183,4 +193,4 @@ async function addToOutbox(transaction, destination, key, body, { schema = "hold
   return String(id);
 }
 
-module.exports = { addToOutbox, checkedIdentifier, inboxId, once, record, throwVerdict };
+module.exports = { addToOutbox, checkedIdentifier, inboxId, once, record, recordName, throwVerdict };

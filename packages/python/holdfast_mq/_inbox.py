@@ -73,7 +73,7 @@ class Inbox:
             try:
                 if not delivery.is_new(_insert(connection, transaction.is_mysql, call)):
                     return
-                with message._inside_inbox():
+                with message._inside_inbox(delivery.record_name):
                     work(transaction.for_handler)
                 transaction.finish_handler()
                 with _explaining_failed_check():
@@ -97,7 +97,7 @@ class Inbox:
                 try:
                     if not delivery.is_new(await _insert_async(connection, call)):
                         return
-                    with message._inside_inbox():
+                    with message._inside_inbox(delivery.record_name):
                         await work(transaction.for_handler)
                     _refuse_hidden_cancellation()
                     await transaction.finish_handler_async()
@@ -123,7 +123,8 @@ class _Delivery:
         self._inbox = inbox
         self._message = message
         self._id = as_key("the id", _inbox_id(message_id))
-        self._record = Record((inbox.schema, inbox.name, self._id), message, done_at_commit=False)
+        self.record_name = (inbox.schema, inbox.name, self._id)
+        self._record = Record(self.record_name, message, done_at_commit=False)
         self._transaction: OwnedTransaction | None = None
         self._has_committed_early = False
         self.is_first = False  # the database has made a new record

@@ -1,6 +1,6 @@
 """Incoming and outgoing messages."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Unpack
@@ -76,7 +76,8 @@ class Message:
     _run_again: bool = field(default=False, init=False, repr=False)
     # The type that the inbox compares, which the binary chooses. None if a test has made the message.
     _inbox_type: str | None = field(default=None, init=False, repr=False)
-    _is_inside_inbox: bool = field(default=False, init=False, repr=False)
+    # While it is inside an Inbox, this is the name of its record there.
+    _inbox_record: Hashable = field(default=None, init=False, repr=False)
     # It comes from app.test, which may have got the test's own transaction for the Inbox.
     _in_test: bool = field(default=False, init=False, repr=False)
     _test_transaction: Any = field(default=None, init=False, repr=False)
@@ -116,7 +117,7 @@ class Message:
         """
         if self._published is None:
             raise RuntimeError("the handler of this message has ended, so it can publish no more")
-        if self._is_inside_inbox:
+        if self._inbox_record is not None:
             raise RuntimeError(
                 "message.publish would send only after the inbox's commit, and if that failed, the retry would be skipped as a duplicate: "
                 "call add_to_outbox with the handler's transaction"
@@ -145,12 +146,12 @@ class Message:
         self._published.append(publication)
 
     @contextmanager
-    def _inside_inbox(self) -> Iterator[None]:
-        self._is_inside_inbox = True
+    def _inside_inbox(self, record: Hashable) -> Iterator[None]:
+        self._inbox_record = record
         try:
             yield
         finally:
-            self._is_inside_inbox = False
+            self._inbox_record = None
 
     def _take_published(self) -> list[Publication]:
         """Returns what publish has collected, and makes further calls of publish fail."""

@@ -179,7 +179,10 @@ def _inbox_id(message: Message | str | bytes) -> Any:
 
 
 def _new_record(schema: str, consumer: str, message: Message | str | bytes, done_at_commit: bool) -> Record:
-    return Record((schema, consumer, as_key("the id", _inbox_id(message))), message, done_at_commit=done_at_commit)
+    record = Record((schema, consumer, as_key("the id", _inbox_id(message))), message, done_at_commit=done_at_commit)
+    if record.message is not None and record.message._inbox_record == record.name:
+        raise RuntimeError("the handler's Inbox has already recorded this message, so once would call it a duplicate: remove the call of once")
+    return record
 
 
 def _add_statement(mysql: bool, schema: str, destination: str, key: str, body: object, options: Mapping[str, Any]) -> Statement:

@@ -3,12 +3,14 @@
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const { inspect } = require("node:util");
-const { App, Inbox, addToOutbox } = require("holdfast-mq");
+const { App, Inbox, addToOutbox, once: recordOnce } = require("holdfast-mq");
 const { clients, onMySQL } = require("./clients");
 const { connectRival, faults } = require("./faults");
 
 const ignore = () => {};
 const fail = () => Promise.reject(new Error("the second half has failed"));
+
+const lateBranches = []; // run after their handler has ended
 
 // Each ends the transaction in the way of its client. Prisma has no method for that, and Drizzle's only throws.
 async function end(tx, execute, verb) {
@@ -23,6 +25,9 @@ async function firstAttempt(name, { tx, execute, pay, message, note }) {
   if (name === "caught_early_deadlock") return fault(execute).catch(note).then(pay);
   if (name === "queued_deadlock") return fault((sql) => (sql.endsWith("id = 2") ? Promise.all([execute(sql), pay()]) : execute(sql))).catch((error) => Promise.reject(note(error)));
   if (name === "caught_timeout") return message.signal.aborted || once(message.signal, "abort");
+  if (name === "calls_once") return recordOnce(tx, "billing", message).then((isNew) => isNew && pay(), (error) => Promise.reject(note(error)));
+  if (name === "forgets_await") return void execute("SELECT 1").then(() => lateBranches.push(pay), ignore);
+  if (name === "late_branch") return lateBranches.push(pay), fail();
   await pay();
   if (fault) return fault(execute).catch((error) => (note(error), name.startsWith("caught_") || Promise.reject(error)));
   switch (name) {
@@ -61,11 +66,12 @@ async function deliver(client, argument, name, id) {
   for (let left = ["repeat", "id_from_body"].includes(name) ? 2 : 1, attempt = 1; left > 0; attempt++) {
     const app = newApp(client, attempt > 1 && name === "caught_timeout" ? "commit" : name, hits);
     const { verdict, error } = await app.test("orders", { id }, { id: `order-${id}${name === "id_from_body" ? `-${attempt}` : ""}`, attempt });
+    for (const branch of lateBranches.splice(0)) await branch().catch(ignore);
     if (verdict === "park") return console.log("parked", argument);
     if (verdict === "done") left--;
     else if (attempt > 3) throw error;
   }
-  const words = name === "publishes" ? /addToOutbox/ : faults[name.replace(/^(caught_|queued_)(early_)?/, "")]?.[1];
+  const words = { publishes: /addToOutbox/, calls_once: /remove/ }[name] ?? faults[name.replace(/^(caught_|queued_)(early_)?/, "")]?.[1];
   if (words) assert.match(inspect(hits[0], { depth: 6 }), words);
 }
 

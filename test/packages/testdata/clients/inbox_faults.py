@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from clients import ON_MYSQL
 from faults import FAULTS, rival, waiting
-from holdfast_mq import App, Inbox, add_to_outbox, add_to_outbox_async
+from holdfast_mq import App, Inbox, add_to_outbox, add_to_outbox_async, once, once_async
 from holdfast_mq._testing import _loop_of_thread
 from inbox_clients import open_client
 
@@ -41,7 +41,7 @@ async def time_out(*_):
         await asyncio.Event().wait()
 
 
-def first_attempt(name, pay):
+def first_attempt(name, pay, record):
     """Returns groups of steps, each with whether the handler catches its error."""
     if fault := FAULTS.get(name.removeprefix("caught_").removeprefix("early_")):
         groups = [([pay], False), (fault[0](), name.startswith("caught_"))]
@@ -51,6 +51,7 @@ def first_attempt(name, pay):
         "helper_rolls_back": [([pay], False), ([end("rollback")], True)],
         "helper_begins_again": [([pay], False), ([end("rollback"), pay, end("commit")], True)],
         "publishes": [([pay, lambda _, message: message.publish("receipt", queue="mail")], False)],
+        "calls_once": [([lambda db, message: record(db, "billing", message)], False)],
         "deletes_record": [([pay, lambda db, message: DELETE.format(message.id)], False)],
         "sends_commit": [([pay, "COMMIT"], False)],
         "sends_rollback": [([pay, "ROLLBACK", pay], False)],
@@ -61,7 +62,7 @@ def first_attempt(name, pay):
 def new_app(client, name, hits):
     def groups(order, message):
         pay = f"INSERT INTO payments (order_id) VALUES ({order['id']})"
-        return first_attempt(name, pay) if message.attempt == 1 else [([pay], False)]
+        return first_attempt(name, pay, once_async if client.is_async else once) if message.attempt == 1 else [([pay], False)]
 
     def note(error, is_caught):
         hits.append(error)
@@ -115,7 +116,7 @@ def deliver(client, argument, name, order_id):
             break
     else:
         raise result.error
-    _, words = FAULTS.get(name.removeprefix("caught_").removeprefix("early_"), (None, "add_to_outbox" if name == "publishes" else ""))
+    _, words = FAULTS.get(name.removeprefix("caught_").removeprefix("early_"), (None, {"publishes": "add_to_outbox", "calls_once": "remove"}.get(name)))
     assert not words or re.search(words, repr(hits[0]), re.IGNORECASE), hits
 
 

@@ -52,6 +52,9 @@ type Traits struct {
 	// messages that it has at that moment.
 	SweepsHolds bool
 
+	// UserIDs says that a message may name the login that has published it, which the broker checks.
+	UserIDs bool
+
 	// Embedded says that a process which opens the broker may have to run its server.
 	Embedded bool
 }

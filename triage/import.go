@@ -139,7 +139,7 @@ func (run *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 		return importedLine{err: err, unsendable: true}
 	}
 	outgoing.Headers[broker.HeaderImported] = mark
-	if e.UserID != "" && broker.TraitsOf(run.importer).Kind == optional.KindRabbitMQ {
+	if e.UserID != "" && broker.TraitsOf(run.importer).UserIDs {
 		outgoing.Headers[optional.HeaderUserID] = optional.OriginalUserID(e.UserID)
 	}
 	result := importedLine{queue: queue, mark: mark}

@@ -14,7 +14,7 @@ var (
 
 // Traits implements [broker.Driver].
 func (b *Broker) Traits() broker.Traits {
-	traits := broker.Traits{Kind: optional.KindRabbitMQ, ManagementAPI: true, DefaultExchange: true, SweepsHolds: true}
+	traits := broker.Traits{Kind: optional.KindRabbitMQ, ManagementAPI: true, DefaultExchange: true, SweepsHolds: true, UserIDs: true}
 	if b.endpoint != nil { // the zero Broker states the traits of its kind
 		traits.VirtualHost = b.endpoint.vhost
 	}

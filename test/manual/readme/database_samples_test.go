@@ -19,6 +19,7 @@ func TestTheOutboxAndTheInboxQuoteTestedSamples(t *testing.T) {
 		for _, file := range examples {
 			tested += pageText(t, filepath.Join("examples", language, filepath.Base(file)))
 		}
+		tested += pageText(t, "test/packages/testdata/clients/clients."+strings.Replace(fence, "python", "py", 1))
 		samples := regexp.MustCompile("(?s)```"+fence+"\n(.*?)```").FindAllStringSubmatch(pages, -1)
 		if len(samples) == 0 {
 			t.Errorf("the pages have no sample for %s", language)

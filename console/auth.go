@@ -131,6 +131,15 @@ type principal struct {
 	noPerson bool // see [Token].CountsAsPerson; also for a session or a personal token that was made with such a token
 }
 
+// IsBarredBy reports whether the policy demands approvals, which this sender may neither ask for nor give.
+func (p *principal) IsBarredBy(policy failures.Policy) bool { return p.noPerson && policy.Approval }
+
+// CannotSeekApproval reports whether a plan still needs an approval, which this sender may neither ask for nor give.
+func (p *principal) CannotSeekApproval(plan failures.Plan, policy failures.Policy) bool {
+	isUnapproved := plan.Approver == "" && plan.Kind != failures.GiveBack
+	return p.IsBarredBy(policy) && isUnapproved && !plan.Stage.Active() && !plan.Stage.Final()
+}
+
 // The ways to sign in.
 const (
 	viaMachine = "this machine"

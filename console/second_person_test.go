@@ -2,6 +2,9 @@ package console
 
 import (
 	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -72,4 +75,29 @@ func TestATokenOfTheFile_is_a_person_if_the_file_allows_it_or_has_only_tokens(t 
 			s.wantPlan(failures.Trying, "ben's")
 		})
 	}
+}
+
+func TestAPlansPage_offers_a_token_of_the_file_no_button_that_it_may_not_use(t *testing.T) {
+	s, _ := newApprovalSite(t)
+	enabled := regexp.MustCompile(`<button[^>]*/(start|approve|after-release|keep-trying)"[^>]*>`)
+	check := func(countsAsPerson bool) {
+		t.Helper()
+		s.access.Tokens[2].CountsAsPerson = countsAsPerson
+		h, err := Handler(Config{Store: s.store, Access: s.access})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, out := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/plans/1", nil), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+secretOf("ben's"))
+		h.ServeHTTP(out, r)
+		page := out.Body.String()
+		if enabled.MatchString(page) != countsAsPerson || strings.Contains(page, "Sign in as yourself") == countsAsPerson {
+			t.Errorf("counts as a person: %v, status %d, buttons %q", countsAsPerson, out.Code, enabled.FindAllString(page, -1))
+		}
+	}
+	check(false)
+	check(true)
+	s.ask("anna/oncall", "POST /plans/1/start", http.StatusOK, nil)
+	check(false)
+	check(true)
 }

@@ -103,6 +103,10 @@ type Tools struct {
 	// OtherSpellings returns names that may also mean the queue with this resolved name. It may return some with an error.
 	OtherSpellings func(ctx context.Context, queue string) ([]string, error)
 
+	// ServiceNames is for a broker that stores a.b and a_b under one name. It returns the names that services are known
+	// to use, by STREAM/CONSUMER, or by CONSUMER for any stream. It makes no request, and the caller may change the result.
+	ServiceNames func() map[string]string
+
 	// SourceName is for consumers that take a short name. It returns the name under which a consumer of queue parks, or
 	// an error if it cannot tell.
 	SourceName func(ctx context.Context, queue string) (string, error)

@@ -189,9 +189,7 @@ func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 			a.applyTo(resolved)
 		}
 		if isOutdated || !maps.Equal(resolved, updated.Resolved) {
-			updated = resolve.NewKnown(f.driver)
-			updated.Resolved = resolved
-			saveQueueNames(t, f.broker, updated)
+			saveQueueNames(t, f.broker, updated.WithResolved(resolved))
 		}
 		return nil
 	})

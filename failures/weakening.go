@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
@@ -187,6 +188,30 @@ func (o ownership) teamOf(s Source) string {
 	return o.index.Of(o.names, s.Broker, s.Queue)
 }
 
+// candidates returns the teams that may own a queue once its service's name is known.
+func (o ownership) candidates(s Source) []string {
+	if o.index == nil {
+		return []string{""}
+	}
+	return o.index.Candidates(o.names, s.Broker, s.Queue)
+}
+
+// newOwners returns the teams to which a queue goes, each with the verb for that. A consumer may record the queue's name
+// at any time, without a review, so a team that can get the queue that way counts when it first becomes a candidate.
+func newOwners(before, after ownership, successors map[string]string, s Source) map[string]string {
+	owners := map[string]string{}
+	for _, team := range after.candidates(s) {
+		owners[team] = "may move"
+	}
+	owners[after.teamOf(s)] = "moves"
+	for _, team := range append(before.candidates(s), before.teamOf(s)) {
+		if successor, hasSuccessor := successors[team]; hasSuccessor || team == "" {
+			delete(owners, successor)
+		}
+	}
+	return owners
+}
+
 // appliedTo returns what the store will have after the configuration. Even the same teams may then own other queues:
 // see [resolve.Known].MatchesSpellings.
 func (c configuration) appliedTo(before ownership) (after ownership, err error) {
@@ -213,7 +238,11 @@ func droppedRules(was Policy, after ownership) (changes []string) {
 		}
 	}
 	compare("hide.headers", was.Hide.Headers, now.Hide.rules().NamesHeader)
-	compare("hide.fields", was.Hide.Fields, now.Hide.rules().CoversField)
+	for _, field := range slices.Sorted(slices.Values(was.Hide.Fields)) {
+		if rules := now.Hide.rules(); !rules.CoversField(field) {
+			changes = append(changes, fmt.Sprintf("hide.fields loses %q%s", field, adviceOnParent(rules, field)))
+		}
+	}
 	// Where a queue has several names, a wildcard may only hide the messages that an exact name drops.
 	hasSpellings := slices.ContainsFunc(slices.Collect(maps.Values(after.names)), func(k resolve.Known) bool { return k.MatchesSpellings })
 	compare("sensitive_keys", was.SensitiveKeys, func(pattern string) bool { return now.secrets().Includes(pattern, hasSpellings) })
@@ -223,6 +252,18 @@ func droppedRules(was Policy, after ownership) (changes []string) {
 		changes = append(changes, "approval is turned off")
 	}
 	return changes
+}
+
+// adviceOnParent explains why customer does not replace customer.email, although it looks wider: in a text, such as a
+// header or a string in a body, a rule finds only its last name. It returns "" if no rule hides a parent of the field.
+func adviceOnParent(rules redact.Rules, field string) string {
+	names := redact.Names(field)
+	for depth := 1; depth < len(names); depth++ {
+		if parent := strings.Join(names[:depth], "."); rules.CoversField(parent) {
+			return fmt.Sprintf(": keep it beside %q, which does not hide a text such as %s=VALUE", parent, names[len(names)-1])
+		}
+	}
+	return ""
 }
 
 // shorterRetentions describes where messages would be removed sooner: in the store as a whole, in a team, or in one of
@@ -248,12 +289,12 @@ func shorterRetentions(before, after ownership, sources []placedSource) (changes
 		}
 		moved := map[string]bool{} // a queue is in sources once for each of its failure queues
 		for _, s := range sources {
-			oldTeam, newTeam := before.teamOf(s.Source), after.teamOf(s.Source)
-			successor, hasSuccessor := successors[oldTeam]
-			staysInTeam := newTeam == successor && (hasSuccessor || oldTeam == "")
-			if own := fall(oldTeam, newTeam); own != "" && own != common && !staysInTeam {
-				moved[fmt.Sprintf("the queue %q on the broker %q moves from %s to %s, so its %s %s",
-					s.Queue, s.Broker, describeOwner(oldTeam), describeOwner(newTeam), r.setting, own)] = true
+			oldTeam := before.teamOf(s.Source)
+			for newTeam, verb := range newOwners(before, after, successors, s.Source) {
+				if own := fall(oldTeam, newTeam); own != "" && own != common {
+					moved[fmt.Sprintf("the queue %q on the broker %q %s from %s to %s, so its %s %s",
+						s.Queue, s.Broker, verb, describeOwner(oldTeam), describeOwner(newTeam), r.setting, own)] = true
+				}
 			}
 		}
 		changes = append(changes, slices.Sorted(maps.Keys(moved))...)
@@ -280,17 +321,35 @@ func describeOwner(team string) string {
 }
 
 // movedBrokers describes the names that now lead to another broker, and returns those brokers' ids. Another host is no
-// such move, because a tunnel or a new node looks the same.
+// such move, because a tunnel or a new node looks the same, unless the store knows that host under another name.
 func (c configuration) movedBrokers(t *tx) (changes, newIDs []string) {
 	if c.onlyWatches && !t.takesMessages() { // no message can go astray
 		return nil, nil
 	}
 	byName := func(a, b Broker) int { return strings.Compare(a.Name, b.Name) }
 	for _, b := range slices.SortedFunc(slices.Values(c.brokers), byName) {
-		if queues.BrokerID(t.SettingText(brokerIDKey(b.Name))).Match(queues.BrokerID(b.ID)) == queues.OtherBroker {
-			changes = append(changes, fmt.Sprintf("the name %q now means another virtual host or kind of broker, which would get the replays of its stored messages", b.Name))
+		if move := describeMove(t, b); move != "" {
+			changes = append(changes, fmt.Sprintf("the name %q now %s, which would get the replays of its stored messages", b.Name, move))
 			newIDs = append(newIDs, b.ID)
 		}
 	}
 	return changes, newIDs
+}
+
+// describeMove returns "" unless the name of b has certainly meant another broker so far.
+func describeMove(t *tx, b Broker) string {
+	id := queues.BrokerID(b.ID)
+	match := id.Match(queues.BrokerID(t.SettingText(brokerIDKey(b.Name))))
+	if match == queues.OtherBroker {
+		return "means another virtual host or kind of broker"
+	}
+	if match != queues.OtherHost {
+		return ""
+	}
+	for _, key := range slices.Sorted(slices.Values(queryColumn[string](t, `SELECT name FROM {settings} WHERE name LIKE $1`, brokerIDKey("%")))) {
+		if id.Match(queues.BrokerID(t.SettingText(key))) == queues.SameBroker {
+			return fmt.Sprintf("has the address of the broker %q", strings.TrimPrefix(key, failuredb.PrefixBrokerID))
+		}
+	}
+	return ""
 }

@@ -63,12 +63,17 @@ var policyChanges = map[string]struct {
 	change func(*failures.Policy)
 	want   string
 }{
-	"the same":           {func(*failures.Policy) {}, ""},
-	"no approval":        {func(p *failures.Policy) { p.Approval = false }, "approval is turned off"},
-	"a header less":      {func(p *failures.Policy) { p.Hide.Headers = nil }, `hide.headers loses "Tenant"`},
-	"another case":       {func(p *failures.Policy) { p.Hide.Headers[0], p.Hide.Fields[0] = "tenant", "Card" }, ""},
-	"a narrower field":   {func(p *failures.Policy) { p.Hide.Fields[0] = "payment.card" }, `hide.fields loses "card"`},
-	"a wider field":      {func(p *failures.Policy) { p.Hide.Fields[1] = "email" }, ""},
+	"the same":         {func(*failures.Policy) {}, ""},
+	"no approval":      {func(p *failures.Policy) { p.Approval = false }, "approval is turned off"},
+	"a header less":    {func(p *failures.Policy) { p.Hide.Headers = nil }, `hide.headers loses "Tenant"`},
+	"another case":     {func(p *failures.Policy) { p.Hide.Headers[0], p.Hide.Fields[0] = "tenant", "Card" }, ""},
+	"a narrower field": {func(p *failures.Policy) { p.Hide.Fields[0] = "payment.card" }, `hide.fields loses "card"`},
+	"a wider field":    {func(p *failures.Policy) { p.Hide.Fields[1] = "email" }, ""},
+	"a field's parent": {
+		func(p *failures.Policy) { p.Hide.Fields[1] = "customer" },
+		`hide.fields loses "customer.email": keep it beside "customer", which does not hide a text such as email=VALUE`,
+	},
+	"a parent more":      {func(p *failures.Policy) { p.Hide.Fields = append(p.Hide.Fields, "customer") }, ""},
 	"a field more":       {func(p *failures.Policy) { p.Hide.Fields = append(p.Hide.Fields, "iban") }, ""},
 	"a key's case":       {func(p *failures.Policy) { p.SensitiveKeys[0] = "Invite.*" }, `sensitive_keys loses "invite.*"`},
 	"a narrower key":     {func(p *failures.Policy) { p.SensitiveKeys[0] = "invite.?" }, `sensitive_keys loses "invite.*"`},
@@ -164,6 +169,26 @@ func TestWeakening_by_giving_a_name_to_another_broker(t *testing.T) {
 	})
 }
 
+func TestWeakening_by_swapping_the_addresses_of_two_brokers(t *testing.T) {
+	onBothDatabases(t, func(s *testStore) {
+		start := func(euHost, usHost string) error {
+			brokers := slices.Concat(brokerAt("nats", euHost, membroker.New()), brokerAt("nats", usHost, membroker.New()))
+			brokers[0].Name, brokers[1].Name = "eu", "us"
+			_, err := s.startServer(failures.ServerConfig{Brokers: brokers}, nil)
+			return err
+		}
+		must(s, start("shared", "shared"))
+		must(s, start("shared", "shared"))
+		must(s, start("paris", "ohio"))
+		equal(s, "the changes", refusalOf(s, start("ohio", "paris")).Changes, []string{
+			`the name "eu" now has the address of the broker "us", which would get the replays of its stored messages`,
+			`the name "us" now has the address of the broker "eu", which would get the replays of its stored messages`,
+		})
+		refusalOf(s, start("ohio", "ohio"))
+		must(s, start("tunnel", "ohio"))
+	})
+}
+
 func TestWeakening_is_refused_before_a_migration(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		must(s, s.SetPolicy(s.ctx, failures.Policy{Approval: true}, anna))
@@ -195,7 +220,10 @@ func TestReload_with_the_same_rules_leaves_those_of_a_newer_serve(t *testing.T) 
 }
 
 // plainNames has the kind of names that the embedded broker has.
-type plainNames struct{ *membroker.Broker }
+type plainNames struct {
+	*membroker.Broker
+	serviceNames map[string]string
+}
 
 func (b plainNames) Traits() broker.Traits {
 	traits := b.Broker.Traits()
@@ -206,6 +234,7 @@ func (b plainNames) Traits() broker.Traits {
 func (b plainNames) Tools() broker.Tools {
 	tools := b.Broker.Tools()
 	tools.OtherSpellings = func(context.Context, string) ([]string, error) { return nil, nil }
+	tools.ServiceNames = func() map[string]string { return b.serviceNames }
 	return tools
 }
 
@@ -220,13 +249,20 @@ func TestWeakening_by_an_upgrade_that_moves_a_queue_to_another_team(t *testing.T
 		s.discard(noFilter)
 		s.ageMessages(3 * day)
 
-		c := failures.ServerConfig{Brokers: brokerAt("nats", "folder", plainNames{membroker.New()})}
+		c := failures.ServerConfig{Brokers: brokerAt("nats", "folder", plainNames{Broker: membroker.New()})}
 		_, err := s.startServer(c, nil) // even without a file
 		refusal := refusalOf(s, err)
 		equal(s, "the changes", refusal.Changes, []string{`the queue "billing_invoices/billing_invoices" on the broker "main" ` +
-			`moves from team shop to team billing, so its retention.closed_days falls from 14 days to 2 days`})
+			`may move from team shop to team billing, so its retention.closed_days falls from 14 days to 2 days`})
 		must(s, s.Prune(s.ctx))
 		equal(s, "messages of shop", s.count("state:all team:shop"), 1)
+
+		c.Brokers[0].Driver = plainNames{membroker.New(), map[string]string{"billing_invoices": "billing_invoices"}}
+		_, err = s.CheckConfig(s.ctx, c) // with that name, it stays with shop
+		must(s, err)
+		c.Brokers[0].Driver = plainNames{membroker.New(), map[string]string{"billing_invoices": "billing.invoices"}}
+		_, err = s.CheckConfig(s.ctx, c)
+		equal(s, "the certain changes", refusalOf(s, err).Changes, []string{strings.Replace(refusal.Changes[0], "may move", "moves", 1)})
 
 		c.Policy = &p
 		p.Teams[0].KeepClosed = 0
@@ -242,7 +278,7 @@ func TestWeakening_by_a_wildcard_for_the_name_of_a_secret_queue(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		must(s, s.SetPolicy(s.ctx, failures.Policy{SensitiveKeys: []string{"queue:auth.resets"}}, anna))
 		_, err := s.CheckConfig(s.ctx, failures.ServerConfig{
-			Policy: &failures.Policy{SensitiveKeys: []string{"queue:auth.*"}}, Brokers: brokerAt("nats", "folder", plainNames{membroker.New()}),
+			Policy: &failures.Policy{SensitiveKeys: []string{"queue:auth.*"}}, Brokers: brokerAt("nats", "folder", plainNames{Broker: membroker.New()}),
 		})
 		equal(s, "the changes", refusalOf(s, err).Changes, []string{`sensitive_keys loses "queue:auth.resets"`})
 	})

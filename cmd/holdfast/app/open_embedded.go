@@ -32,6 +32,9 @@ type embeddedBroker struct {
 	*jetstream.Broker
 	server    *embedded.Shared
 	fullNames sync.Map // caches STREAM/CONSUMER by the consumer's name alone
+
+	folder      string
+	listedNames sync.Map // a set: see noteListedNames
 }
 
 // Traits implements [broker.Driver]. The kind differs from the JetStream driver's, so that outbox relays notice if
@@ -47,6 +50,7 @@ func (b *embeddedBroker) Tools() broker.Tools {
 	tools := b.Broker.Tools()
 	tools.Serial = b
 	tools.QueueName, tools.ResolveQueue, tools.OtherSpellings, tools.SourceName = b.QueueName, b.ResolveQueue, b.OtherSpellings, b.SourceName
+	tools.ServiceNames = b.ServiceNames
 	tools.ExplainSilence = func(timeout error) error {
 		return optional.WithExplanation(timeout, b.server.ServerProcess(), optional.Silent)
 	}
@@ -99,12 +103,13 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 	if err != nil {
 		return nil, &EmbeddedError{err}
 	}
+	folder := EmbeddedFolder(cfg.URL)
 	cfg.URL = "" // the driver connects through server
 	b, err := openJetStream(ctx, cfg, server, nats.TokenHandler(server.Token))
 	if err != nil {
 		return nil, errors.Join(err, server.Close())
 	}
-	return &embeddedBroker{Broker: b, server: server}, nil
+	return &embeddedBroker{Broker: b, server: server, folder: folder}, nil
 }
 
 // EmbeddedFolder returns the full path of the folder in an embedded broker's URL, and "" for any other URL.
@@ -174,13 +179,18 @@ const maxOwnerChanges = 3
 // holdfastQueueSuffixes end the names of the queues that Holdfast keeps beside a service's queue.
 var holdfastQueueSuffixes = []string{".parked", ".hold", ".retry", ".due", ".exhausted"}
 
-// FullQueueName returns the name under which b consumes queue. Only the embedded broker changes the name. declaration
-// may be nil.
+// FullQueueName returns the name under which b consumes queue. Only the embedded broker changes the name, and
+// records the one that it was given, so call this only for a consumer. declaration may be nil.
 func FullQueueName(ctx context.Context, b Broker, queue string, declaration *broker.Declaration) (string, error) {
-	if e, isEmbedded := b.(*embeddedBroker); isEmbedded {
-		return e.fullName(ctx, queue, *cmp.Or(declaration, &broker.Declaration{}))
+	e, isEmbedded := b.(*embeddedBroker)
+	if !isEmbedded {
+		return queue, nil
 	}
-	return queue, nil
+	full, err := e.fullName(ctx, queue, *cmp.Or(declaration, &broker.Declaration{}))
+	if err == nil {
+		e.recordServiceName(full, queue)
+	}
+	return full, err
 }
 
 // SourceName is one of the [broker.Tools].

@@ -33,7 +33,7 @@ func NewPattern(text string) Pattern {
 func dotsAsUnderscores(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
 // Matches reports whether a pattern matches a queue of that broker, by its resolved name or by another that a service
-// may use for it. A topic never means one of its consumer groups here.
+// may use for it. A topic never means one of its consumer groups here. It is false in doubt: see [Table.MayMatch].
 func (t Table) Matches(brokerName string, p Pattern, queue string) bool {
 	known := t[brokerName]
 	switch {
@@ -43,15 +43,28 @@ func (t Table) Matches(brokerName string, p Pattern, queue string) bool {
 		return true
 	case !known.MatchesSpellings:
 		return false
-	case known.HasPlainNames: // this needs no lookup, so no other team has a new queue in the meantime
+	case known.HasPlainNames:
+		if name := known.ServiceName(queue); name != "" {
+			return p.asTyped.MatchString(name)
+		}
 		_, consumer, isFull := strings.Cut(queue, "/")
-		return isFull && p.asConsumer.MatchString(dotsAsUnderscores(consumer))
+		dependsOnDots := strings.ContainsAny(p.text, "._") && strings.Contains(consumer, "_")
+		return isFull && !dependsOnDots && p.asTyped.MatchString(consumer)
 	}
 	// A spelling counts only for a pattern of its own form. Otherwise a* would match every ARN, and on Pub/Sub, orders*
 	// would match the subscriptions that other teams have to the topic orders.
 	return slices.ContainsFunc(known.spellingsOf(queue), func(spelling string) bool {
 		return formOf(spelling) == formOf(p.text) && p.asTyped.MatchString(spelling)
 	})
+}
+
+// MayMatch is [Table.Matches], but true in doubt. That concerns the embedded broker, where billing.* may or may not mean
+// the consumer billing_eu, as long as its service's name for it is not known.
+func (t Table) MayMatch(brokerName string, p Pattern, queue string) bool {
+	known := t[brokerName]
+	_, consumer, isFull := strings.Cut(queue, "/")
+	isInDoubt := known.MatchesSpellings && known.HasPlainNames && isFull && p.asConsumer != nil && known.ServiceName(queue) == ""
+	return t.Matches(brokerName, p, queue) || (isInDoubt && p.asConsumer.MatchString(dotsAsUnderscores(consumer)))
 }
 
 // MatchesAny is [Table.Matches] for several patterns, of which one is enough.

@@ -10,11 +10,12 @@ func TestAPatternMatchesTheNameThatAServiceUses(t *testing.T) {
 	t.Parallel()
 	names := resolve.Table{}
 	for name, stored := range map[string]string{
-		"embedded": `{"matches_spellings":true,"has_plain_names":true}`,
-		"nats":     `{"has_topics":true}`,
-		"sqs":      `{"matches_spellings":true,"resolved":{"shop/orders":"shop-orders","arn:aws:sqs:eu:1:shop-orders":"shop-orders","https://sqs/1/shop-orders":"shop-orders"}}`,
-		"pubsub":   `{"matches_spellings":true,"resolved":{"orders/billing":"billing","projects/p/subscriptions/billing":"billing"}}`,
-		"0.0.10":   `{"resolved":{"shop/orders":"shop-orders"}}`,
+		"embedded": `{"matches_spellings":true,"has_plain_names":true,"service_names":{"billing_invoices":"billing.invoices",` +
+			`"s/a_b_c_d_e_f_g":"a.b_c.d.e_f.g","lab/billing_invoices":"billing_invoices"}}`,
+		"nats":   `{"has_topics":true}`,
+		"sqs":    `{"matches_spellings":true,"resolved":{"shop/orders":"shop-orders","arn:aws:sqs:eu:1:shop-orders":"shop-orders","https://sqs/1/shop-orders":"shop-orders"}}`,
+		"pubsub": `{"matches_spellings":true,"resolved":{"orders/billing":"billing","projects/p/subscriptions/billing":"billing"}}`,
+		"0.0.10": `{"resolved":{"shop/orders":"shop-orders"}}`,
 	} {
 		if err := names.Add(name, stored); err != nil {
 			t.Fatal(err)
@@ -24,6 +25,10 @@ func TestAPatternMatchesTheNameThatAServiceUses(t *testing.T) {
 		{"embedded", "billing.*", "billing_invoices/billing_invoices"}: true,
 		{"embedded", "billing.*", "shop/billing_invoices"}:             true,
 		{"embedded", "a.b_c.d.e_*", "s/a_b_c_d_e_f_g"}:                 true,
+		{"embedded", "billing.*", "shop/billing_invoices.parked"}:      true,
+		{"embedded", "billing.*", "lab/billing_invoices"}:              false,
+		{"embedded", "billing.*", "shop/billing_unknown"}:              false,
+		{"embedded", "billing*", "shop/billing_unknown"}:               true,
 		{"embedded", "shop/*", "shop/billing_invoices"}:                true,
 		{"embedded", "billing.*", "billing_events/shop"}:               false,
 		{"embedded", "billing.*", "billing/billing"}:                   false,

@@ -7,9 +7,11 @@ package resolve
 // database.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -62,12 +64,15 @@ type Known struct {
 
 	// MatchesSpellings says that a pattern also matches a queue's other spellings. Release 0.0.10 has stored false, and
 	// its store keeps that rule until a server has checked that the new one shortens no queue's retention. If such a
-	// release drops this field or the next during a rolling deploy, the newer server's next poll writes them again.
+	// release drops this field or the next two during a rolling deploy, the newer server's next poll writes them again.
 	MatchesSpellings bool `json:"matches_spellings,omitempty"`
 
 	// HasPlainNames says that the broker is the embedded one. There a service may name just the consumer of
 	// STREAM/CONSUMER, and write a dot for any of its underscores.
 	HasPlainNames bool `json:"has_plain_names,omitempty"`
+
+	// ServiceNames has the names that services are known to use on such a broker: see [broker.Tools].
+	ServiceNames map[string]string `json:"service_names,omitempty"`
 
 	byQueue map[string][]string // Resolved the other way round; only [Table.Add] sets it
 }
@@ -75,10 +80,26 @@ type Known struct {
 // NewKnown returns what is known of a broker before any name is looked up.
 func NewKnown(driver broker.Driver) Known {
 	tools := broker.ToolsOf(driver)
-	return Known{
+	known := Known{
 		Resolved: map[string]string{}, HasTopics: HasTopics(driver), HasLists: tools.ListsReading != nil,
 		MatchesSpellings: tools.OtherSpellings != nil, HasPlainNames: broker.TraitsOf(driver).Embedded,
 	}
+	if tools.ServiceNames != nil {
+		known.ServiceNames = tools.ServiceNames()
+	}
+	return known
+}
+
+// ServiceName returns the name that the service of the queue STREAM/CONSUMER uses for its consumer, or "" if that is not
+// known. A suffix such as .parked stays.
+func (k Known) ServiceName(queue string) string {
+	source, _, _ := strings.Cut(queue, ".")
+	_, consumer, _ := strings.Cut(source, "/")
+	name := cmp.Or(k.ServiceNames[source], k.ServiceNames[consumer])
+	if name == "" {
+		return ""
+	}
+	return name + queue[len(source):]
 }
 
 // Table has what is known of each broker, by the broker's name. In a nil table, each name means only itself.
@@ -93,8 +114,9 @@ func (t Table) Add(brokerName, stored string) error {
 	return err
 }
 
-// Updated returns the table's spellings for a broker, with what its driver says about its kind, and reports whether that
-// differs from the table. The result shares Resolved with the table. A nil driver changes nothing.
+// Updated returns the table's spellings for a broker, with what its driver says about its kind and its services' names,
+// and reports whether that differs from the table. The result shares Resolved with the table. A nil driver
+// changes nothing.
 func (t Table) Updated(brokerName string, driver broker.Driver) (_ Known, changed bool) {
 	was := t[brokerName]
 	if driver == nil {
@@ -102,7 +124,17 @@ func (t Table) Updated(brokerName string, driver broker.Driver) (_ Known, change
 	}
 	now := NewKnown(driver)
 	now.Resolved, now.byQueue = was.Resolved, was.byQueue
-	return now, now.kind() != was.kind()
+	names := map[string]string{} // another serve's file may list names that this one's lacks
+	maps.Copy(names, was.ServiceNames)
+	maps.Copy(names, now.ServiceNames)
+	now.ServiceNames = names
+	return now, now.kind() != was.kind() || !maps.Equal(names, was.ServiceNames)
+}
+
+// WithResolved returns a copy with other spellings.
+func (k Known) WithResolved(resolved map[string]string) Known {
+	k.Resolved, k.byQueue = resolved, nil
+	return k
 }
 
 func (k Known) kind() [4]bool {

@@ -43,6 +43,7 @@ type Match struct {
 type Matcher struct {
 	patterns []sensitive.QueuePattern
 	driver   broker.Driver
+	known    func() resolve.Known
 
 	mu      sync.Mutex
 	answers map[string]answer // by the name that was looked up
@@ -57,6 +58,7 @@ type answer struct {
 // is nil, or has one name for each queue, the matcher matches nothing: the rule itself is then enough.
 func New(rule sensitive.Rule, driver broker.Driver) *Matcher {
 	m := &Matcher{driver: driver, answers: map[string]answer{}}
+	m.known = sync.OnceValue(func() resolve.Known { return resolve.NewKnown(driver) })
 	if HasSpellings(driver) {
 		m.patterns = rule.QueuePatterns()
 	}
@@ -87,7 +89,11 @@ func Widen(ctx context.Context, rule sensitive.Rule, driver broker.Driver) sensi
 func KnownQueues(rule sensitive.Rule, known resolve.Known) map[string]bool {
 	queues := map[string]bool{}
 	for spelling, queue := range known.Resolved {
-		if rule.Covers(spelling) || rule.Covers(queue) {
+		serviceName := known.ServiceName(queue)
+		matches := func(p sensitive.QueuePattern) bool {
+			return p.Matches(spelling) && !isWrongGuess(p, spelling, serviceName)
+		}
+		if slices.ContainsFunc(rule.QueuePatterns(), matches) || rule.Covers(queue) {
 			queues[queue] = true
 		}
 	}
@@ -99,6 +105,12 @@ func KnownQueues(rule sensitive.Rule, known resolve.Known) map[string]bool {
 		}
 	}
 	return queues
+}
+
+// isWrongGuess reports whether a wildcard matches a spelling only by a dot that the queue's service does not write, as
+// auth.* matches auth.audit for auth_audit. If the service's name is not known, every spelling counts.
+func isWrongGuess(p sensitive.QueuePattern, spelling, serviceName string) bool {
+	return serviceName != "" && !p.IsExact() && strings.Contains(spelling, ".") && !p.Matches(serviceName)
 }
 
 // WidenByTable is [Widen] for a reader without a broker. It takes the spellings from names, which has the stored
@@ -164,12 +176,13 @@ func (m *Matcher) matchPattern(ctx context.Context, p sensitive.QueuePattern, fr
 		return Match{Spelling: p.Text}, nil
 	}
 	// The pattern names a list of topics with the queue's group, and the driver has such lists, as Kafka's does.
-	if list := p.MatchesListOf(from.Queue); list != "" && resolve.NewKnown(m.driver).HasLists {
+	if list := p.MatchesListOf(from.Queue); list != "" && m.known().HasLists {
 		return Match{Spelling: list}, nil
 	}
 	for _, spelling := range candidates(p, from) {
 		isSame, err := m.isSameQueue(ctx, spelling, from.Queue)
 		switch {
+		case isSame && isWrongGuess(p, spelling, m.known().ServiceName(from.Queue)): // try the next
 		case isSame:
 			return Match{Spelling: spelling, Exact: p.IsExact()}, nil
 		case errors.Is(err, broker.ErrConfig) && lastPart(spelling) == spelling:

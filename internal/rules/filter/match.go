@@ -152,12 +152,22 @@ func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
 	return names.Matches(broker, n.queuePattern, queue)
 }
 
+// TestQueue is [Node.MatchesQueue], but Unknown in doubt: see [resolve.Table.MayMatch].
+func (n *Node) TestQueue(names resolve.Table, broker, queue string) Result {
+	matches := n.MatchesQueue(names, broker, queue)
+	if !matches && n.Wild() && names.MayMatch(broker, n.queuePattern, queue) {
+		return Unknown
+	}
+	return If(matches)
+}
+
 // MatchesSource is [Node.MatchesQueue] for a filter that selects messages. A negated topic also matches its consumer
-// groups, so that NOT queue:orders leaves the messages of orders/billing alone. That can only narrow a replay or
-// discard.
+// groups, so that NOT queue:orders leaves the messages of orders/billing alone. A negated pattern also matches in doubt.
+// Both can only narrow a replay or discard.
 func (n *Node) MatchesSource(names resolve.Table, broker, queue string) bool {
 	isExcludedGroup := n.Negated && !n.Wild() && names.IsGroupOf(broker, n.Value, queue)
-	return isExcludedGroup || n.MatchesQueue(names, broker, queue)
+	mayBeExcluded := n.Negated && n.Wild() && names.MayMatch(broker, n.queuePattern, queue)
+	return isExcludedGroup || mayBeExcluded || n.MatchesQueue(names, broker, queue)
 }
 
 // MayBePartOf reports whether the condition names a topic that queue may include. That concerns a Kafka group which

@@ -78,10 +78,22 @@ func (x *Index) ExactNames() (names []string) {
 // Of returns the first team whose filter matches a queue, or "". spellings has the other spellings of queues' names.
 //
 // A queue whose broker is not known belongs to no team. Nor does one whose name is not known, unless one team has all
-// queues of that broker. Otherwise a team could read another team's messages.
+// queues of that broker. Otherwise a team could read another team's messages. For the same reason, a queue that a
+// pattern only may match belongs to no team, unless a later team has its exact name.
 func (x *Index) Of(spellings resolve.Table, broker, queue string) string {
+	candidates := x.Candidates(spellings, broker, queue)
+	last := candidates[len(candidates)-1]
+	if len(candidates) == 1 || x.namesExactly(last, spellings, broker, queue) {
+		return last
+	}
+	return ""
+}
+
+// Candidates returns the teams that may own a queue once its names are known. The last is the first team whose filter
+// certainly matches, or "".
+func (x *Index) Candidates(spellings resolve.Table, broker, queue string) (names []string) {
 	if broker == "" {
-		return ""
+		return []string{""}
 	}
 	test := func(c *filter.Node) filter.Result {
 		if c.Is("broker") {
@@ -90,16 +102,32 @@ func (x *Index) Of(spellings resolve.Table, broker, queue string) string {
 		if queue == "" {
 			return filter.Unknown
 		}
-		return filter.If(c.MatchesQueue(spellings, broker, queue))
+		return c.TestQueue(spellings, broker, queue)
 	}
 	for i, root := range x.filters {
 		result := root.Eval(test)
 		if result == filter.Yes {
-			return x.names[i]
+			return append(names, x.names[i])
 		}
-		if result != filter.No { // this team may own the queue, so no later one gets it
-			break
+		if result != filter.No {
+			if queue == "" { // this team may own the queue, and its name will never be known
+				break
+			}
+			names = append(names, x.names[i])
 		}
 	}
-	return ""
+	return append(names, "")
+}
+
+func (x *Index) namesExactly(team string, spellings resolve.Table, broker, queue string) bool {
+	i := slices.Index(x.names, team)
+	if i < 0 {
+		return false
+	}
+	for c := range x.filters[i].Conditions() {
+		if c.Is("queue") && !c.Wild() && !c.Negated && c.MatchesQueue(spellings, broker, queue) {
+			return true
+		}
+	}
+	return false
 }

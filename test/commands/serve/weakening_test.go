@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -22,7 +23,12 @@ var acceptingLine = regexp.MustCompile(`(accept_weakening: \S+)\n`)
 // newEmbeddedHost has a parked message with a card number in each queue.
 func newEmbeddedHost(t *testing.T, queues ...string) *host {
 	h := &host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + app.LocalStore, "HOLDFAST_BROKER=" + app.LocalBroker, "PATH=" + os.Getenv("PATH")}}
-	cli := testenv.CLI{T: t, Patience: patience, Command: func(ctx context.Context, args ...string) *exec.Cmd {
+	h.parkCards(queues...)
+	return h
+}
+
+func (h *host) parkCards(queues ...string) {
+	cli := testenv.CLI{T: h.t, Patience: patience, Command: func(ctx context.Context, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, binary, args...)
 		cmd.Dir, cmd.Env = h.dir, h.env
 		return cmd
@@ -31,7 +37,6 @@ func newEmbeddedHost(t *testing.T, queues ...string) *host {
 		h.run(testenv.ExitOK, `publish --declare --body {"card":"`+cardNumber+`"} --queue `+queue)
 		cli.Consume(1, "--queue", queue, "--exec", "exit 65")
 	}
-	return h
 }
 
 // writeFile replaces a file in one step.
@@ -121,5 +126,52 @@ console:
 	}
 	h.run(testenv.ExitOK, "messages queue:billing.*", "1 of 1 message")
 	h.run(testenv.ExitOK, "serve --config serve.yaml --check", `billing_invoices on the broker "default" belongs to team billing`)
+	p.stop()
+}
+
+// On the embedded broker, the stored names of these queues all have underscores.
+func TestPatterns_tell_a_dot_from_an_underscore_on_the_embedded_broker(t *testing.T) {
+	t.Parallel()
+	h := newEmbeddedHost(t, "billing.listed", "billing.unknown", "billing_claimed", "auth.old")
+	must(t, os.RemoveAll(filepath.Join(h.dir, "holdfast-data", "broker", "service-names"))) // as if release 0.0.10 had made those queues
+	h.parkCards("billing.invoices", "billing_address", "auth.reset_codes", "auth_audit")
+	h.writeFile("serve.yaml", `
+brokers: {default: {queues: [billing.listed, "*"]}}
+sensitive_keys: ["queue:auth.*"]
+teams:
+  billing: {owns: "queue:billing.*"}
+  shop: {owns: "queue:billing_claimed OR queue:*"}
+console:
+  tokens:
+    - {name: admin, role: admin, secret: aaaaaaaaaaaaaaaaaaaaaaaa}
+    - {name: billing, role: operator, team: billing, secret: bbbbbbbbbbbbbbbbbbbbbbbb}
+    - {name: shop, role: operator, team: shop, secret: ssssssssssssssssssssssss}
+    - {name: grant, role: operator, queues: ["billing.*"], secret: gggggggggggggggggggggggg}
+`)
+	p := h.serve("--config", "serve.yaml")
+	testenv.Eventually(t, patience, "all messages are kept, and shop has the queue that it names", func() bool {
+		return strings.Contains(h.run(testenv.ExitOK, "store status --output json"), `"waiting":8`) &&
+			strings.Contains(p.getAs("s", "/api/v1/messages"), "billing_claimed")
+	})
+	for _, token := range []string{"b", "g", "s"} {
+		list := p.getAs(token, "/api/v1/messages")
+		for queue, readers := range map[string]string{
+			"billing_listed": "bg", "billing_invoices": "bg", "billing_address": "s", "billing_claimed": "s", "billing_unknown": "",
+		} {
+			if sees := strings.Contains(list, queue); sees != strings.Contains(readers, token) {
+				t.Errorf("the token %s sees %s: %v", token, queue, sees)
+			}
+		}
+	}
+	if list := p.getAs("a", "/api/v1/messages?q=-queue:billing.*"); strings.Contains(list, "billing_unknown") || !strings.Contains(list, "billing_address") {
+		t.Errorf("a negated pattern selects %s", list)
+	}
+	for number := range 8 {
+		page := p.getAs("a", "/api/v1/messages/"+strconv.Itoa(number+1))
+		isSecret := strings.Contains(page, "auth_old") || strings.Contains(page, "auth_reset_codes")
+		if strings.Contains(page, cardNumber) == isSecret {
+			t.Errorf("secret: %v, but the page is %.300s", isSecret, page)
+		}
+	}
 	p.stop()
 }

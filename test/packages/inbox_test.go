@@ -132,6 +132,21 @@ func TestInbox_parks_only_what_a_handler_has_committed_itself(t *testing.T) {
 	})
 }
 
+func TestInbox_parks_a_message_whose_hook_of_Sequelize_fails_after_the_commit(t *testing.T) {
+	t.Parallel()
+	onEachDatabaseOf(t, func(t *testing.T) *project { return newEmbeddedProject(t, node) }, func(t *testing.T, s *service) {
+		app := s.start(filepath.Join(s.programs, "inbox_after_commit.js"))
+		s.await("holdfast: attached")
+		s.holdfast("publish --queue orders --id order-1 --body 1")
+		s.await("holdfast: parked")
+		s.holdfast("parked orders", "possibly half done")
+		app.stop()
+		if got := s.counts("payments", "order_id"); !maps.Equal(got, map[string]int{"1": 1}) {
+			t.Errorf("the payments are %v", got)
+		}
+	})
+}
+
 func TestInbox_runs_an_event_of_NestJS_in_one_transaction(t *testing.T) {
 	p := newEmbeddedProject(t, node)
 	ask := p.useDatabase()

@@ -137,6 +137,8 @@ func TestProgram_and_the_inbox(t *testing.T) {
 				parked := b.Messages(membroker.ParkedQueue("orders"))
 				isHalfDone := len(parked) == 1 && parked[0].Capture.Reason == broker.ReasonHalfDone
 				waiting := len(b.Messages("orders")) + len(b.Messages("orders.hold"))
+				c.program.mu.Lock()
+				defer c.program.mu.Unlock()
 				if c.program.calls != c.calls || isHalfDone != c.halfDone || (len(parked) > 0) != c.halfDone || waiting > 0 {
 					t.Errorf("%d calls, %d waiting, and parked %+v", c.program.calls, waiting, parked)
 				}

@@ -9,16 +9,17 @@ import (
 
 func TestTombstoneRetention(t *testing.T) {
 	for _, c := range []struct {
-		policy, ms string
-		want       time.Duration
+		policy, ms, lag string
+		want            time.Duration
 	}{
-		{"delete", "1000", 0},
-		{"compact", "1000", time.Second},
-		{"compact,delete", "0", time.Millisecond},
-		{"compact", "", defaultTombstoneRetention},
-		{"compact", "9223372036854775807", maxDelay},
+		{"delete", "1000", "0", 0},
+		{"compact", "1000", "0", time.Second},
+		{"compact", "1000", "60000", time.Minute},
+		{"compact,delete", "0", "0", time.Millisecond},
+		{"compact", "", "0", defaultTombstoneRetention},
+		{"compact", "9223372036854775807", "0", maxDelay},
 	} {
-		if got := tombstoneRetentionOf(map[string]string{settingCleanup: c.policy, settingTombstoneRetention: c.ms}); got != c.want {
+		if got := tombstoneRetentionOf(map[string]string{settingCleanup: c.policy, settingTombstoneRetention: c.ms, settingCompactionLag: c.lag}); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}

@@ -379,6 +379,11 @@ func (n *notifier) warn(format string, args ...any) bool {
 	if at, _ := last.(time.Time); time.Since(at) <= time.Minute {
 		return false
 	}
+	return n.warnNow(format, args...)
+}
+
+// warnNow is warn for a last report, which cannot wait.
+func (n *notifier) warnNow(format string, args ...any) bool {
 	n.warned.Store(format, time.Now())
 	n.notify(broker.NoticeWarning, fmt.Sprintf(format, args...))
 	return true

@@ -14,6 +14,7 @@ import (
 
 const (
 	settingTombstoneRetention = "delete.retention.ms"
+	settingCompactionLag      = "min.compaction.lag.ms"
 
 	// defaultTombstoneRetention is Kafka's, and is assumed for a topic whose settings this user may not read.
 	defaultTombstoneRetention = 24 * time.Hour
@@ -33,6 +34,7 @@ func tombstoneRetentionOf(settings map[string]string) time.Duration {
 	case ms < 0:
 		return defaultTombstoneRetention
 	default:
+		ms = max(ms, numberIn(settings, settingCompactionLag)) // the cleaner does not touch a younger record
 		return time.Duration(min(max(ms, 1), maxDelay.Milliseconds())) * time.Millisecond
 	}
 }
@@ -66,12 +68,18 @@ func (p *partition) findTombstones() {
 		maps.DeleteFunc(c.tombstones, func(hash uint64, end int64) bool { return !p.waitsBelow(hash, end, firstOpen) })
 	}
 	for _, e := range p.waiting {
-		c.note(e.raw)
+		if e.offset < p.next { // a later one may not get its turn, and then only the records before it would be parked
+			c.note(e.raw)
+		}
 	}
 	for e := range p.failedRecords() {
 		c.note(e.raw)
 	}
 }
+
+// mustOutrunCompaction reports whether the records after the ledger's end may include expiring tombstones. A partition
+// that has stopped must then go on, since it can park only those that it has reached.
+func (p *partition) mustOutrunCompaction() bool { return p.next < p.compaction.expiring }
 
 // unsearched returns the offsets at which p's tails and pages may have further expiring tombstones.
 func (p *partition) unsearched() offsetRange {

@@ -30,6 +30,9 @@ type pager struct {
 	wake     signal
 	source   sourceReader
 	pageSize int
+
+	vanished   int // records that are not reported yet; their partitions may have gone to another member
+	vanishedIn partitionID
 }
 
 func newPager(s *session) *pager {
@@ -50,11 +53,12 @@ func (g *pager) run() {
 			}
 			pause = min(pause, scanInterval)
 		}
-		g.reportVanished()
+		g.reportVanished(s.notices.warn)
 		select {
 		case <-g.wake:
 		case <-time.After(pause):
 		case <-s.Done():
+			g.reportVanished(s.notices.warnNow)
 			return
 		}
 	}
@@ -114,6 +118,9 @@ func (g *pager) draft(p *partition, m *pageMove) (d pageDraft, isNeeded bool) {
 	}
 	if keys < maxPagedKeys {
 		p.paged.growth.advance(p.paged.isStopped, p.next, now)
+		if p.paged.isStopped && p.mustOutrunCompaction() {
+			p.paged.growth.below = max(p.paged.growth.below, p.next)
+		}
 	}
 	if p.paged.move != m || !p.draftMove(m, s.commits.metadataLimit, now) {
 		return d, false
@@ -168,25 +175,18 @@ func (g *pager) store(content []byte) (offset int64, err error) {
 	return offset, nil
 }
 
-// reportVanished warns of the unsettled records that the log no longer has.
-func (g *pager) reportVanished() {
+// reportVanished warns of the unsettled records that the log no longer has. warn may put that off.
+func (g *pager) reportVanished(warn func(format string, args ...any) bool) {
 	s := g.session
 	s.mu.Lock()
-	counts, total := map[*partition]int{}, 0
-	var example *partition
 	for _, p := range s.assigned.partitions {
 		if p.vanished > 0 && p.kind == appTopic {
-			counts[p], total, example = p.vanished, total+p.vanished, p
+			g.vanished, g.vanishedIn, p.vanished = g.vanished+p.vanished, p.partitionID, 0
 		}
 	}
 	s.mu.Unlock()
-	if total == 0 || !s.notices.warn("compaction or retention has deleted %s that had not succeeded, such as in partition %d of topic %s; their keys go on without them",
-		textfmt.Amount(int64(total), "record"), example.index, example.topic) {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for p, n := range counts {
-		p.vanished -= n
+	if g.vanished > 0 && warn("compaction or retention has deleted %s that had not succeeded, such as in partition %d of topic %s; their keys go on without them",
+		textfmt.Amount(int64(g.vanished), "record"), g.vanishedIn.index, g.vanishedIn.topic) {
+		g.vanished = 0
 	}
 }

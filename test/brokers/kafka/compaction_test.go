@@ -72,6 +72,23 @@ func TestCompaction_a_waiting_tombstone_is_parked_with_what_precedes_it(t *testi
 	}
 }
 
+// Nothing succeeds, so the partition stops long before the tombstone.
+func TestCompaction_parks_a_tombstone_behind_the_backlog_of_an_outage(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		bodies := make([]string, 8000)
+		for i := range bodies {
+			bodies[i] = fmt.Sprintf("stuck%d-0", i)
+		}
+		s.publish(bodies...)
+		s.produce(&kgo.Record{Key: []byte("stuck0")})
+		s.start(holdfast.ConsumerConfig{Concurrency: 4, Policy: ladder(time.Hour), Handler: failStuck})
+		s.await(holdfast.EventParked, 2)
+		if got := s.parkedOf("stuck0"); !slices.Equal(got, []string{"stuck0-0", "tombstone"}) {
+			s.Errorf("parked: %q", got)
+		}
+	}, compacted, "delete.retention.ms=2000")
+}
+
 func TestCompaction_parks_no_tombstone_of_a_topic_that_is_not_compacted(t *testing.T) {
 	onEachKafka(t, 1, func(s *scene) {
 		s.produce(&kgo.Record{Key: []byte("a"), Timestamp: time.Now().Add(-48 * time.Hour)})

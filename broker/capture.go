@@ -436,16 +436,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		Trace:         CutText(r.text(HeaderTrace, math.MaxInt), maxName),
 		Brake:         CutText(r.text(HeaderBrake, math.MaxInt), maxID),
 	}
-	// Restore the two fields that a writer leaves out if they only repeat the last failure.
-	if c.FirstFailedAt.IsZero() {
-		c.FirstFailedAt = c.FailedAt
-	}
-	if c.FirstError == "" && c.Failures == 1 {
-		c.FirstError = c.Error
-	}
-	if c.Reason == ReasonVerdict && c.Type == HalfDoneType {
-		c.Reason = ReasonHalfDone
-	}
+	c.restoreImplied()
 	switch {
 	case r.err != nil:
 		return nil, r.err
@@ -459,6 +450,20 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		return nil, fmt.Errorf("broker: capture: made for queue %.100q", c.Origin.Queue)
 	}
 	return c, nil
+}
+
+// restoreImplied fills in what a writer leaves out: two fields that only repeat the last failure, and the reason that
+// the error's type implies.
+func (c *Capture) restoreImplied() {
+	if c.FirstFailedAt.IsZero() {
+		c.FirstFailedAt = c.FailedAt
+	}
+	if c.FirstError == "" && c.Failures == 1 {
+		c.FirstError = c.Error
+	}
+	if c.Reason == ReasonVerdict && c.Type == HalfDoneType {
+		c.Reason = ReasonHalfDone
+	}
 }
 
 // readOptionalTime reads a time, and ignores an invalid value instead of failing the whole capture. A writer leaves

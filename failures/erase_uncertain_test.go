@@ -101,7 +101,7 @@ func encodedBodies(t testing.TB, address string) (bodies []string) {
 	for _, data := range [][]byte{inner, packed.Bytes(), twice, []byte("write to " + address)} {
 		bodies = append(bodies, `{"data":"`+base64.StdEncoding.EncodeToString(data)+`"}`)
 	}
-	numbers := strings.ReplaceAll(fmt.Sprint(inner), " ", ",")
+	numbers := strings.ReplaceAll(fmt.Sprintf("%d", inner), " ", ",")
 	return append(bodies, `{"data":"`+base64.RawURLEncoding.EncodeToString(inner)+`"}`,
 		`{"originalTopic":"orders","error":"no","payload":{"type":"Buffer","data":`+numbers+`}}`)
 }

@@ -122,7 +122,7 @@ func TestWeakening_is_accepted_once_and_by_its_own_code(t *testing.T) {
 
 		other := weaker
 		other.Hide.Headers = nil
-		refusalOf(s, s.SetPolicy(s.ctx, other, ben))
+		_ = refusalOf(s, s.SetPolicy(s.ctx, other, ben))
 
 		for range 2 { // the second is a restart, or another replica
 			must(s, s.SetPolicy(s.ctx, weaker, ben))
@@ -133,7 +133,7 @@ func TestWeakening_is_accepted_once_and_by_its_own_code(t *testing.T) {
 		equal(s, "what was accepted", log.Items[1].Detail, "approval is turned off")
 
 		must(s, s.SetPolicy(s.ctx, strictPolicy(), anna))
-		refusalOf(s, s.SetPolicy(s.ctx, weaker, ben))
+		_ = refusalOf(s, s.SetPolicy(s.ctx, weaker, ben))
 		equal(s, "approval", s.status().Policy.Approval, true)
 	})
 }
@@ -163,9 +163,9 @@ func TestWeakening_by_giving_a_name_to_another_broker(t *testing.T) {
 		must(s, err) // the store has never taken a message
 
 		accepting := &failures.Policy{AcceptWeakening: refusalOf(s, start("amqp staging", "rabbit", nil)).Code}
-		refusalOf(s, start("amqp lab", "rabbit", accepting))
+		_ = refusalOf(s, start("amqp lab", "rabbit", accepting))
 		must(s, start("amqp staging", "rabbit", accepting))
-		refusalOf(s, start("amqp shop", "rabbit", accepting))
+		_ = refusalOf(s, start("amqp shop", "rabbit", accepting))
 	})
 }
 
@@ -184,7 +184,7 @@ func TestWeakening_by_swapping_the_addresses_of_two_brokers(t *testing.T) {
 			`the name "eu" now has the address of the broker "us", which would get the replays of its stored messages`,
 			`the name "us" now has the address of the broker "eu", which would get the replays of its stored messages`,
 		})
-		refusalOf(s, start("ohio", "ohio"))
+		_ = refusalOf(s, start("ohio", "ohio"))
 		must(s, start("tunnel", "ohio"))
 	})
 }

@@ -182,11 +182,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.ExpirationMS = m.Expiration.Milliseconds()
 	}
 	if show.Headers {
-		e.Headers = typed.Table(m.Message.Headers)
-		e.Binary = binaryProperties(e)
-		if e.Key == "" && m.Native[dlqformat.KafkaEmptyKey] != "" {
-			e.Binary["key"] = []byte{} // Kafka tells an empty key from none, and Key cannot
-		}
+		e.setHeaders(m)
 	}
 	if show.Body {
 		e.setBody(m.Message.Body, show)
@@ -195,6 +191,14 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		}
 	}
 	return e
+}
+
+func (e *Entry) setHeaders(m *broker.Stored) {
+	e.Headers = typed.Table(m.Message.Headers)
+	e.Binary = binaryProperties(*e)
+	if e.Key == "" && m.Native[dlqformat.KafkaEmptyKey] != "" {
+		e.Binary["key"] = []byte{} // Kafka tells an empty key from none, and Key cannot
+	}
 }
 
 // priorityOf returns the priority of m. A message that was loaded from the failure store has its priority among the

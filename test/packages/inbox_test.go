@@ -48,18 +48,24 @@ type inboxOutcome struct {
 	isParked         bool
 }
 
+// autocommitsAfterRollback reports whether a ROLLBACK in plain SQL gets through, and later statements commit by themselves.
+func (s *service) autocommitsAfterRollback(client string) bool {
+	if s.language == node {
+		return !slices.Contains(nodeDrivers, client)
+	}
+	return !s.onMySQL && slices.Contains([]string{"asyncpg_pool", "psycopg2_pool", "engine", "async_sessionmaker"}, client)
+}
+
 // wantedOutcome is one payment and one event, unless a part of the work may have been committed without the rest.
 func (s *service) wantedOutcome(client, fault string) inboxOutcome {
 	refusesSQL := s.language == node && slices.Contains(nodeDrivers, client)
-	autocommits := (s.language == node && !refusesSQL) || // after a ROLLBACK in plain SQL
-		(!s.onMySQL && slices.Contains([]string{"asyncpg_pool", "psycopg2_pool", "engine", "async_sessionmaker"}, client))
 	hidesDeadlock := client == "prisma" && s.onMySQL
 	switch {
 	case fault == "in_test":
 		return inboxOutcome{}
 	case fault == "sends_commit" && !refusesSQL:
 		return inboxOutcome{payments: 1, events: 1, isParked: true}
-	case fault == "sends_rollback" && autocommits:
+	case fault == "sends_rollback" && s.autocommitsAfterRollback(client):
 		return inboxOutcome{payments: 1, isParked: true}
 	case fault == "sends_rollback" && s.language == python && !s.onMySQL:
 		return inboxOutcome{isParked: true}

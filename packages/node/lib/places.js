@@ -54,9 +54,13 @@ function setInboxType(message, type) {
   inboxTypes.set(message, type);
 }
 
-/** @param {Message} message */
+/**
+ * Returns the binary's choice. A message of a test has its type, or else its key, unless that only repeats the queue's name.
+ * @param {Message} message
+ */
 function typeOf(message) {
-  return inboxTypes.get(message) ?? (message.type || message.key);
+  const { type, key, queue } = message;
+  return inboxTypes.get(message) ?? (type || (key === queue ? "" : key));
 }
 
 /**

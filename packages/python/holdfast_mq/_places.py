@@ -35,7 +35,10 @@ def place_of(message: object) -> Place | None:
 
 
 def _type_of(message: Message) -> str:
-    return (message.type or message.key) if message._inbox_type is None else message._inbox_type
+    """Returns the binary's choice. A message of a test has its type, or else its key, unless that only repeats the queue's name."""
+    if message._inbox_type is not None:
+        return message._inbox_type
+    return message.type or ("" if message.key == message.queue else message.key)
 
 
 def _common_text(values: Iterable[object]) -> str:

@@ -19,8 +19,10 @@ func TestEraseChangesNobodysNameOrRole(t *testing.T) {
 	t.Parallel()
 	p := newOIDCProvider(t)
 	p.setClaims(map[string]any{"groups": []string{"oncall"}})
+	admin := token("ada", console.Admin)
+	admin.CountsAsPerson = true
 	access := console.Access{
-		Tokens: team.Tokens, OIDC: &console.OIDC{Issuer: p.url, ClientID: "console", ClientSecret: "s"},
+		Tokens: []console.Token{admin}, OIDC: &console.OIDC{Issuer: p.url, ClientID: "console", ClientSecret: "s"},
 		Grants: []console.Grant{{Groups: []string{"oncall"}, Permission: console.Permission{Role: console.Operator}}},
 	}
 	w := newTestEnv(t, envConfig{access: access, policy: failures.Policy{Approval: true}})

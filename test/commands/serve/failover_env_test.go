@@ -35,13 +35,18 @@ type payments struct {
 }
 
 func newPayments(t *testing.T, storeURL string) *payments {
-	s := &payments{shop: newVirtualHost(t), site: &site{at: app.StoreConfig{URL: storeURL}, host: host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_CONFIG=serve.yaml"}}}}
+	s := &payments{shop: newVirtualHost(t), site: &site{host: host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_CONFIG=serve.yaml"}}}}
 	must(t, s.shop.Confirm(false))
 	s.shop.declare("pay.dlq", nil)
 	s.shop.declare("pay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "pay.dlq"})
-	config := fmt.Sprintf("store: {url: %q}\nbrokers:\n%s", storeURL, s.entry("shop", s.shop.url, "dead_letters: [pay.dlq]"))
-	must(t, os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
+	s.useStore(storeURL)
 	return s
+}
+
+func (s *payments) useStore(url string) {
+	s.at = app.StoreConfig{URL: url}
+	config := fmt.Sprintf("store: {url: %q}\nbrokers:\n%s", url, s.entry("shop", s.shop.url, "dead_letters: [pay.dlq]"))
+	must(s.t, os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
 }
 
 // connect gives the test new connections to the store.

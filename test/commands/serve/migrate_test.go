@@ -20,12 +20,13 @@ func TestARoleThatMayNotMigrateIsToldWhatToRun(t *testing.T) {
 	t.Parallel()
 	c := newDatabasePair(t)
 	owner := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + c.url}}
-	newPayments(t, c.url).serve().stop()
+	s := newPayments(t, c.url)
+	s.serve().stop()
 	c.sql(`DROP TABLE holdfast.failure_server_commits; DELETE FROM holdfast.failure_counters WHERE name IN ('revision', 'storage');
 		DELETE FROM holdfast.failure_migrations WHERE version_id > 1; UPDATE holdfast.failure_counters SET n = 1 WHERE name = 'version';
 		CREATE ROLE limited LOGIN; GRANT USAGE ON SCHEMA holdfast TO limited; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO limited`)
 
-	s := newPayments(t, strings.Replace(c.url, "app@", "limited@", 1))
+	s.useStore(strings.Replace(c.url, "app@", "limited@", 1))
 	s.run(testenv.ExitOK, "serve --check", "holdfast store migrate")
 	s.run(testenv.ExitUnreachable, "serve --listen 127.0.0.1:0", "holdfast store migrate")
 	s.run(testenv.ExitUnreachable, "store migrate", "with a role that owns its tables")

@@ -57,6 +57,13 @@ func (b *embeddedBroker) Tools() broker.Tools {
 	return tools
 }
 
+// introduceQueues gives an embedded broker that serve has just opened the names in serve's file.
+func introduceQueues(b Broker, queues []Named) {
+	if local, isEmbedded := b.(*embeddedBroker); isEmbedded {
+		local.noteListedNames(queues)
+	}
+}
+
 // CheckOwnerAnswers fails if the process that runs an embedded broker still exists but is unusable, as after Ctrl-Z.
 // Without this check, a command would wait for a timeout at each queue name that it looks up, and those lookups report
 // no error.

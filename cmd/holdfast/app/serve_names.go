@@ -101,9 +101,6 @@ func (b *ServedBroker) isDeadLetters(queue string) bool {
 // broker. Other drivers find a queue and its parked queue by any spelling, but JetStream's needs the stream. A name
 // that cannot be looked up stays as it is, and serve then reports that its queue is missing.
 func (b *ServedBroker) useFullNames(ctx context.Context, driver Broker) {
-	if local, isEmbedded := driver.(*embeddedBroker); isEmbedded {
-		local.noteListedNames(b.Queues)
-	}
 	sourceName := driver.Tools().SourceName
 	if sourceName == nil || b.takesNothing {
 		return

@@ -245,6 +245,7 @@ func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out f
 	out.FailureQueues = b.guard.listFailureQueues
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
+	introduceQueues(opened, b.Queues)
 	b.useFullNames(ctx, opened)
 	svc.resolveAddresses(ctx, b, opened) // turns SQS's ARNs and URLs into queue names
 	out.Queues, mistakes = b.queuesToDrain(opened)

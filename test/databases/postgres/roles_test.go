@@ -122,7 +122,7 @@ func TestARelaysRoleKeepsWorkingWhenTheOwnersAreAdded(t *testing.T) {
 	_, relay := p.role(t, "SELECT ON "+p.table("holdfast_migrations"), "SELECT, UPDATE ON "+p.table("outbox"),
 		"SELECT, UPDATE ON "+p.table("leases"), "SELECT, INSERT, UPDATE, DELETE ON "+p.table("relays"))
 	_, reader := p.role(t, "SELECT ON ALL TABLES IN SCHEMA "+p.layout.Schema)
-	p.exec(t, "DELETE FROM "+p.table("holdfast_migrations")+" WHERE version_id = 10")
+	p.exec(t, "DELETE FROM "+p.table("holdfast_migrations")+" WHERE version_id >= 10")
 	must(t, owner.Migrate(testContext(t)))
 	must(t, p.openAt(t, relay).Check(testContext(t)))
 	_, err := p.openAt(t, reader).Status(testContext(t))

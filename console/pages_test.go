@@ -19,6 +19,9 @@ func renderMain(t *testing.T, page string, view any) string {
 // renderData is renderMain for a test that needs more than the view.
 func renderData(t *testing.T, page string, data templateData) string {
 	t.Helper()
+	if data.You == nil {
+		data.You = &principal{}
+	}
 	var out strings.Builder
 	tmpl, err := templateFor(page, "./")
 	if err == nil {

@@ -17,7 +17,8 @@ import (
 //
 // An error of apply rolls everything back, and is the message's verdict. If the commit fails, or apply has ignored an error
 // that ended the transaction, the message is retried. apply must not commit. If it does, and then fails, the message is
-// parked with [holdfast.ReasonHalfDone]. It may add to the outbox, and call [Latest], [Sequence] and [SetAside], with the context that it receives.
+// parked with [holdfast.ReasonHalfDone]. It may add to the outbox, and call [Latest], [Sequence] and [SetAside], with the
+// context that it receives.
 //
 // For other formats, or for ids of your own, use [Batch.HandleOne].
 func Handle[Tx, Body any](

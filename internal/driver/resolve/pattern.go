@@ -63,7 +63,8 @@ func (t Table) Matches(brokerName string, p Pattern, queue string) bool {
 func (t Table) MayMatch(brokerName string, p Pattern, queue string) bool {
 	known := t[brokerName]
 	_, consumer, isFull := strings.Cut(queue, "/")
-	isInDoubt := known.MatchesSpellings && known.HasPlainNames && isFull && p.asConsumer != nil && known.ServiceName(queue) == ""
+	mayHaveOtherName := known.MatchesSpellings && known.HasPlainNames && isFull
+	isInDoubt := mayHaveOtherName && p.asConsumer != nil && known.ServiceName(queue) == ""
 	return t.Matches(brokerName, p, queue) || (isInDoubt && p.asConsumer.MatchString(dotsAsUnderscores(consumer)))
 }
 

@@ -109,7 +109,8 @@ func (e *suiteEnv) restartAndEndSessions(t *testing.T) {
 func (e *suiteEnv) publish(t *testing.T, queue, key string, m *broker.Message) {
 	topic, _ := split(queue)
 	r := &kgo.Record{Topic: topic, Value: append([]byte{}, m.Body...), Timestamp: m.Timestamp}
-	if m.Timestamp.IsZero() {
+	// A keyed record gets the client's time. Without one it would count as near its retention, and be parked and not held.
+	if m.Timestamp.IsZero() && key == "" {
 		r.Timestamp = time.UnixMilli(-1) // Kafka's "no timestamp"
 	}
 	if key != "" {

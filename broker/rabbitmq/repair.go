@@ -366,11 +366,16 @@ func (b messageRepairer) repairByProbing(ctx context.Context, queue string, limi
 	return n, err
 }
 
+// endedWithoutReason reports whether err may hide an [errBrokerInternal]. One of our writes can fail before the broker's
+// reason for closing the connection is read.
+func endedWithoutReason(err error) bool {
+	return errors.Is(err, broker.ErrUnreachable) && !errors.Is(err, errBrokerInternal) && !isNoAnswer(err)
+}
+
 // deliverableBodies is [messageRepairer.receiveUntilClosed], with a second try if the connection ends without a reason.
-// One of our writes can fail before the broker's reason is read, which would hide an [errBrokerInternal].
 func (b messageRepairer) deliverableBodies(ctx context.Context, queue string, limit int) (map[[sha256.Size]byte]int, error) {
 	bodies, err := b.receiveUntilClosed(ctx, queue, limit)
-	if errors.Is(err, broker.ErrUnreachable) && !errors.Is(err, errBrokerInternal) && !isNoAnswer(err) { // no reason
+	if endedWithoutReason(err) {
 		return b.receiveUntilClosed(ctx, queue, limit)
 	}
 	return bodies, err
@@ -496,6 +501,8 @@ func (b messageRepairer) skipBlocker(ctx context.Context, queue string, messages
 			if _, blockedAt, _ := b.scanAMQP10(ctx, queue, 1, target, replaceNone); blockedAt > 0 {
 				return b.replaceWithPlaceholder(ctx, queue, target)
 			}
+			lostConns++
+		case endedWithoutReason(err) && lostConns+1 < maxConnectionLosses:
 			lostConns++
 		case err != nil && !errors.Is(err, errBrokerInternal): // no message is to blame
 			return 0, err

@@ -61,15 +61,6 @@ type SourceSurvey struct {
 	// Clients lists the consumers, sorted by name and host. It is empty if the broker does not name them.
 	Clients []Client
 
-	// Watched is how long the driver has observed the queue to see what changes, or 0 if it took only one look.
-	Watched time.Duration
-
-	// Unwatched is true if messages wait whose progress the driver could not follow, as when its watch ended early.
-	Unwatched bool
-
-	// Left and Joined count the clients that left and joined during that time.
-	Left, Joined int
-
 	// AckWait is how long a message may stay unsettled before the broker delivers it again; 0 if
 	// the queue has no such setting. AckWaitName is the broker's word for it, such as "visibility timeout".
 	AckWait     time.Duration
@@ -100,29 +91,18 @@ type SourceSurvey struct {
 	// queue's consumer is not Holdfast (see OtherClient), and the driver knows.
 	Next string
 
-	// Stopped says why the broker delivers nothing although messages may wait, for
-	// example because the owner has paused the queue. It is empty if nothing stops it.
+	// Stopped names a setting for which the broker delivers nothing although messages may
+	// wait, such as its owner's pause. It is empty if none stops it.
 	// StoppedRemedy tells people what to do about it, if the driver knows.
 	Stopped       string
 	StoppedRemedy string
 
-	// Stuck lists the partitions in which consumers made no progress during Watched, although messages wait.
-	Stuck []string
-
-	// Standing lists the partitions that made no progress either, but whose next record is so
-	// young that a healthy consumer may still work on it. Each entry gives the offset and its age.
-	Standing []string
-
-	// Full lists the partitions that made no progress, because the records of blocked keys fill their ledger.
-	Full []string
+	// PartitionAges has the age of the first unfinished message of each partition that has one, by TOPIC/NUMBER.
+	PartitionAges map[string]time.Duration
 
 	// BehindKey is how many messages wait for a failed one of their key, which counts in Copies. Ready leaves them
 	// out, and so does Oldest while the queue has a consumer.
 	BehindKey int
-
-	// Blocked lists the partitions in which records wait behind a producer's open transaction. Ready does not count
-	// those records.
-	Blocked []string
 
 	// Detour is true if retries and replays for this queue wait in another one, which only Holdfast's consumers read.
 	// There, DetourRetention applies in place of Retention.
@@ -137,9 +117,6 @@ type SourceSurvey struct {
 
 	// OtherClient is true if the driver knows that Holdfast does not consume the queue.
 	OtherClient bool
-
-	// Looping describes messages that the broker delivers again and again, or is empty.
-	Looping string
 
 	// Risks lists rules of the broker that delete messages before anybody has received
 	// them, or refuse new ones, soon or already.

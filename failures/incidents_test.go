@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -45,7 +46,7 @@ type incidentSite struct {
 	policy     failures.Policy
 	hook, ofHR recordingHook
 	seen       incident.Survey
-	totals     optional.Totals
+	totals     flow.Sample
 	ahead      time.Duration
 	consoleURL string
 }

@@ -79,7 +79,7 @@ func timeOfAttempts(m *broker.Stored) outcome.Failure {
 // mayRetryUnseen reports whether queue may have messages that are running or waiting for a retry. The depth of an SQS
 // queue leaves those out.
 func (w *replayWait) mayRetryUnseen(ctx context.Context, queue string) bool {
-	count := queues.ToolsOf(w.sifter).Totals
+	count := queues.ToolsOf(w.sifter).Sample
 	if count == nil {
 		return false
 	}

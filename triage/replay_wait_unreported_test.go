@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -25,11 +25,11 @@ func (b reportless) Tools() broker.Tools {
 	return broker.Tools{Operations: queues.Tools{Totals: b.Totals}}
 }
 
-func (b reportless) Totals(context.Context, string) (optional.Totals, error) {
+func (b reportless) Totals(context.Context, string) (flow.Sample, error) {
 	if time.Now().Before(b.retriesUntil) {
-		return optional.Totals{Unsettled: 1}, nil
+		return flow.Sample{Unsettled: 1}, nil
 	}
-	return optional.Totals{}, nil
+	return flow.Sample{}, nil
 }
 
 func (b reportless) Depth(ctx context.Context, queue string) (broker.Depth, error) {

@@ -31,8 +31,8 @@ func (b *Broker) Tools() broker.Tools {
 		QueueNames:         b.QueueNames,
 		Surveyor:           b,
 		Operations: queues.Tools{
-			ReadFlow:         b.ReadFlow,
-			Totals:           b.Totals,
+			ReadSettings:     b.ReadSettings,
+			Sample:           b.Sample,
 			ReadParkedAge:    b.ReadParkedAge,
 			FindParkedQueues: b.FindParkedQueues,
 		},

@@ -31,7 +31,7 @@ func (b *Broker) Tools() broker.Tools {
 		Surveyor:           b,
 		DescribeQueue:      b.DescribeQueue,
 		Operations: queues.Tools{
-			ReadFlow:         b.ReadFlow,
+			ReadSettings:     b.ReadSettings,
 			QueuesNamed:      b.QueuesNamed,
 			ReadParkedAge:    b.ReadParkedAge,
 			FindParkedQueues: b.FindParkedQueues,

@@ -396,8 +396,9 @@ func medianDistance(items []rawItem) uint64 {
 // getRequest asks for the message at a sequence or, with a filter, for the first from there on whose subject matches the
 // filter.
 type getRequest struct {
-	Sequence uint64 `json:"seq"`
+	Sequence uint64 `json:"seq,omitempty"`
 	Filter   string `json:"next_by_subj,omitempty"`
+	LastOf   string `json:"last_by_subj,omitempty"` // instead, the last message of this subject
 }
 
 // getResponse is the server's response: the message with its metadata, or an error.

@@ -92,7 +92,6 @@ func (v *survey) inspectSource(ctx context.Context, report *broker.SourceSurvey)
 		v.findAheadOfStream(ctx, report, stream.stream, info)
 		v.findMissed(ctx, report, stream.stream.CachedInfo(), info)
 		v.findStranded(ctx, report, info) // messages that have reached MaxDeliver
-		v.findRedeliveryLoop(ctx, report, stream.stream, info)
 	}
 	v.inspectOwnQueues(ctx, report, src) // Holdfast's streams for retries and parked messages
 	return v.inspectClient(ctx, report, info)
@@ -170,7 +169,7 @@ func nearLimit(used uint64, limit int64) bool {
 // idleThreshold is how long inactivity must last to signal a problem: pull requests are renewed much sooner.
 const idleThreshold = time.Minute
 
-// inspectConsumer records in report what the consumer reports. Call inspectBacklog first, which sets report.Oldest.
+// inspectConsumer records in report what the consumer reports.
 func inspectConsumer(report *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
 	cfg := info.Config
 	report.Ready = int(info.NumPending)
@@ -189,12 +188,9 @@ func inspectConsumer(report *broker.SourceSurvey, info *jetstream.ConsumerInfo) 
 	if !showsClient(info) {
 		report.Consumers = 0
 	}
-	switch {
-	case info.Paused || info.PauseRemaining > 0:
+	if info.Paused || info.PauseRemaining > 0 {
 		report.Stopped = fmt.Sprintf("paused by its owner for %s more", info.PauseRemaining.Round(time.Second))
 		report.StoppedRemedy = "Ask whoever has paused it. To end the pause: nats consumer resume " + textfmt.ShellOperands(info.Stream, info.Name)
-	case blockedByUnacked(info, report.Oldest):
-		report.Stopped = fmt.Sprintf("at its limit of %d messages that are handed out and not acknowledged, and none of them moves", cfg.MaxAckPending)
 	}
 }
 
@@ -398,25 +394,6 @@ func (c *conn) aboveAckFloor(stream jetstream.Stream, info *jetstream.ConsumerIn
 	}
 }
 
-// blockedByUnacked reports whether unacknowledged messages fill MaxAckPending and keep the others waiting. Deliveries
-// prove no progress, because the server repeats them after each ack wait. waited is the age of the next message.
-func blockedByUnacked(info *jetstream.ConsumerInfo, waited time.Duration) bool {
-	cfg := info.Config
-	if cfg.MaxAckPending <= 0 || info.NumAckPending < cfg.MaxAckPending || info.NumPending == 0 {
-		return false
-	}
-	if isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp) {
-		return true
-	}
-	lastAck := info.Created
-	if info.AckFloor.Last != nil {
-		lastAck = *info.AckFloor.Last
-	}
-	blockedFor := min(waited, info.TimeStamp.Sub(lastAck))
-	tolerated := min(idleThreshold, 2*cfg.AckWait) // the time for a delivery and one redelivery, up to a minute
-	return info.NumRedelivered > 0 && blockedFor >= tolerated
-}
-
 // loopDeliveries is how many redeliveries for each message show a loop rather than a few retries.
 const loopDeliveries = 10
 
@@ -424,25 +401,6 @@ const loopDeliveries = 10
 // sequences there.
 func redeliveries(info *jetstream.ConsumerInfo) int64 {
 	return int64(info.Delivered.Consumer-info.AckFloor.Consumer) - int64(info.Delivered.Stream-info.AckFloor.Stream)
-}
-
-// findRedeliveryLoop finds messages that fail for ever while others pass, as the server's defaults allow.
-func (v *survey) findRedeliveryLoop(ctx context.Context, report *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
-	repeats := redeliveries(info)
-	looping := int64(min(info.NumRedelivered, info.NumAckPending)) // at most this many are both redelivered and unacknowledged
-	isLoop := looping != 0 && repeats >= loopDeliveries*looping
-	if report.Stopped != "" || report.NativeLimit > 0 || !isLoop { // NativeLimit is MaxDeliver, which ends a loop
-		return
-	}
-	first, err := v.conn.firstUnacked(ctx, stream, info)
-	switch {
-	case err != nil:
-		report.Unknown = append(report.Unknown, "which message is delivered again and again: "+err.Error())
-	// A message that is younger than two ack waits is not reported yet.
-	case first != nil && info.TimeStamp.Sub(first.Time) >= 2*info.Config.AckWait:
-		report.Looping = fmt.Sprintf("%s unacknowledged after at least %d redeliveries in all; the first has sequence %d, and is %s old. The ack wait is %v",
-			textfmt.Amount(looping, "message"), repeats, first.Sequence, textfmt.Age(info.TimeStamp.Sub(first.Time)), info.Config.AckWait)
-	}
 }
 
 // A stream's limits delete messages whether or not a consumer has got them, and the server does not count those. This

@@ -31,9 +31,9 @@ func (b *Broker) Tools() broker.Tools {
 		Surveyor:           b,
 		Watcher:            b,
 		Operations: queues.Tools{
-			ReadFlow:         b.ReadFlow,
+			ReadSettings:     b.ReadSettings,
 			QueuesNamed:      b.QueuesNamed,
-			Totals:           b.Totals,
+			Sample:           b.Sample,
 			FindParkedQueues: b.FindParkedQueues,
 			RetryPlace:       b.RetryPlace,
 			FindSuspects:     b.FindSuspects,

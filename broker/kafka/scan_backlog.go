@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // This file finds the records that wait in a topic, or for a group (the queue TOPIC/GROUP), without joining the group.
@@ -398,19 +397,4 @@ func (l logReader) countBlocked(ctx context.Context, q *backlog) (n int, err err
 		n += int(t.blocked)
 	}
 	return n, err
-}
-
-func (s *queueSurvey) examineTransactions(ctx context.Context, q *backlog) error {
-	open, err := s.broker.logs.openTransactions(ctx, q)
-	for _, t := range open {
-		// A group that has passed the transaction's start reads uncommitted records, so nothing blocks it. It still has
-		// records to read, which the driver's scans cannot see.
-		if s.group.ledger(t.topic, t.index).next > t.offset {
-			s.Unwatched = true
-			continue
-		}
-		s.Blocked = append(s.Blocked, fmt.Sprintf("%s has %s behind an open transaction, which begins at offset %d",
-			s.namePartition(t.partitionID), textfmt.Amount(t.blocked, "record"), t.offset))
-	}
-	return err
 }

@@ -1,8 +1,8 @@
 package kafka
 
 // Kafka does not say whether a consumer is stuck. It shows only the committed offsets and the members of a group. This
-// file watches both for a while, and decides when a partition has stalled. The commands holdfast doctor and holdfast
-// park use it.
+// file watches both for a while, and decides when a partition has stalled. holdfast park uses it to choose
+// the record that it offers to park.
 
 import (
 	"cmp"

@@ -28,27 +28,10 @@ import (
 // surveyConcurrency is how many queues are examined at once. A cluster may have hundreds.
 const surveyConcurrency = 8
 
-// Survey implements [broker.Surveyor]. A queue is TOPIC/GROUP or a dead-letter topic. If old records wait for a
-// running group, Survey watches its offsets and members for up to six seconds, to tell a stuck partition from a slow one.
+// Survey implements [broker.Surveyor]. A queue is TOPIC/GROUP or a dead-letter topic.
 func (b *Broker) Survey(ctx context.Context, names []string) (broker.Survey, error) {
-	all, surveys, err := b.examineQueues(ctx, names)
-	if err == nil {
-		b.watchLateQueues(ctx, surveys)
-	}
-	return all, err
-}
-
-// QuickSurvey is [Broker.Survey] without watching the offsets. It is for Holdfast's own commands.
-func (b *Broker) QuickSurvey(ctx context.Context, names []string) (broker.Survey, error) {
-	all, _, err := b.examineQueues(ctx, names)
-	return all, err
-}
-
-// examineQueues examines several queues at once. It also returns each queue's working state, which points into the
-// survey.
-func (b *Broker) examineQueues(ctx context.Context, names []string) (broker.Survey, []*queueSurvey, error) {
 	if err := b.Login(ctx); err != nil {
-		return broker.Survey{}, nil, err
+		return broker.Survey{}, err
 	}
 	all := broker.Survey{Product: "Kafka", Offsets: true, Sources: make([]broker.SourceSurvey, len(names))}
 	surveys := make([]*queueSurvey, len(names))
@@ -67,13 +50,13 @@ func (b *Broker) examineQueues(ctx context.Context, names []string) (broker.Surv
 	}
 	running.Wait()
 	if err := ctx.Err(); err != nil { // that is no fault of the queues that came last
-		return broker.Survey{}, nil, err
+		return broker.Survey{}, err
 	}
 	for _, s := range surveys {
 		all.Trouble = append(all.Trouble, s.problems...)
 	}
 	all.Trouble = slices.Compact(slices.Sorted(slices.Values(all.Trouble)))
-	return all, surveys, nil
+	return all, nil
 }
 
 // queueSurvey gathers the facts about one queue.
@@ -84,7 +67,6 @@ type queueSurvey struct {
 	group    *sourceInfo
 	backlog  *keyBacklog
 	ready    []*partitionLog // the partitions whose waiting records SourceSurvey.Ready counts
-	late     []partitionHead // first unsettled records that are old, although the group has members
 	problems []string        // of the cluster rather than of this queue
 
 	members groupMembers
@@ -99,7 +81,7 @@ func (s *queueSurvey) known(what string, err error) bool {
 	return err == nil
 }
 
-// examine gathers the facts about the queue, except those that need a watch. It fails if the backlog cannot be counted.
+// examine gathers the facts about the queue. It fails if the backlog cannot be counted.
 func (s *queueSurvey) examine(ctx context.Context) error {
 	q, err := s.broker.backlogOf(ctx, s.Queue)
 	if err == nil && q.group != nil {
@@ -136,7 +118,6 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 		s.examineShareGroup(ctx)
 		return nil
 	}
-	s.known("open transactions", s.examineTransactions(ctx, q))
 	// The checks of heads and of retention below leave out the driver's own topics. DeleteFunc overwrites q.logs, so
 	// s.ready needs a copy.
 	s.ready = slices.Clone(q.logs)
@@ -191,46 +172,36 @@ func (s *queueSurvey) examineReplicas(info topicInfo) {
 	}
 }
 
-// This part of a survey finds stuck partitions. A partition's head is the first record that its group has not settled,
-// apart from those that wait in place after a failure, or behind such a one.
-// A head that is old although the group has members is late. The survey watches late heads for a few seconds, and
-// reports those that the group does not commit past as stuck, or as only standing if they are younger than stallAge.
-
-const (
-	// surveyWatchTime is how long the heads are watched: a little more than the default of auto.commit.interval.ms.
-	surveyWatchTime = 6 * time.Second
-
-	// surveyTimeReserve is what the watch leaves of the caller's time, so that the rest of the survey is not lost.
-	surveyTimeReserve = 1500 * time.Millisecond
-)
-
-var errNoTimeToWatch = errors.New("there was no time to watch the offsets")
-
-// examineHeads reads the head of each partition, notes the age of the oldest in s.Oldest, and collects the late ones.
+// examineHeads notes the age of each partition's head, and the oldest. The head is the first record that the group has not
+// settled, apart from those that wait in place after a failure, or behind such a one.
 func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
+	var uncommitted []partitionHead
+	s.PartitionAges = map[string]time.Duration{}
 	for _, p := range logs {
 		unfinished := s.backlog.unfinished(p)
 		if s.Consumers == 0 { // nobody parks a blocked key's records before they expire, so their age counts too
 			unfinished.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
 		}
 		head, err := s.broker.logs.headOf(ctx, unfinished)
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
-		}
-		if s.OtherClient && s.group.isCommitDeleted(p) { // the group is not at head, and examineRetention reports the loss
-			s.Oldest = max(s.Oldest, head.age)
+		case s.OtherClient && s.group.isCommitDeleted(p): // the group is not at head, and examineRetention reports the loss
+		case s.OtherClient && s.Consumers > 0 && head.age > commitAge && !s.hasCommitIn(head.partitionID):
+			uncommitted = append(uncommitted, head) // the members may have started after this record, so its age says nothing
 			continue
-		}
-		if isFull := s.backlog.of(p).isFull && s.Consumers > 0 && head.topic != ""; isFull || s.isLate(head) {
-			s.late = append(s.late, head)
-			if !s.hasCommitIn(head.partitionID) {
-				continue // the members may have started after this record, so its age says nothing
+		case head.age > 0:
+			s.PartitionAges[partitionName(p)] = head.age
+			if s.OtherClient && head.age > s.Oldest {
+				s.Next = s.describeHead(head)
 			}
 		}
-		if s.OtherClient && head.age > s.Oldest {
-			s.Next = s.describeHead(head) // the oldest head, for people
-		}
 		s.Oldest = max(s.Oldest, head.age)
+	}
+	if len(uncommitted) > 0 {
+		s.Unknown = append(s.Unknown, fmt.Sprintf("whether old records wait in %s: the group has no offset there, and may have started at the latest record. "+
+			"Or it does not finish its first batch: %s. To watch longer: holdfast park --dry-run --observe 2m %s",
+			textfmt.Count(len(uncommitted), "partition"), s.describeHead(uncommitted[0]), textfmt.ShellOperands(s.Queue)))
 	}
 	return nil
 }
@@ -247,80 +218,9 @@ func (l logReader) headOf(ctx context.Context, logs ...*partitionLog) (head part
 	return head, err
 }
 
-// isLate reports whether the group has members, and head is old enough to be watched: older than a healthy batch can
-// take (stallAge). If they use another client than Holdfast, which may never give up on a record, it is enough that a
-// commit is overdue (commitAge).
-func (s *queueSurvey) isLate(head partitionHead) bool {
-	limit := stallAge
-	if s.OtherClient {
-		limit = commitAge
-	}
-	return s.Consumers > 0 && head.age > limit
-}
-
 func (s *queueSurvey) hasCommitIn(id partitionID) bool {
 	_, committed := s.group.commits.Lookup(id.topic, id.index)
 	return committed
-}
-
-// watchLateQueues watches the groups that have late records, all at once, and adds what it sees to their surveys.
-func (b *Broker) watchLateQueues(ctx context.Context, surveys []*queueSurvey) {
-	if deadline, has := ctx.Deadline(); has {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-surveyTimeReserve))
-		defer cancel()
-	}
-	late := slices.DeleteFunc(slices.Clone(surveys), func(s *queueSurvey) bool { return len(s.late) == 0 })
-	watches := make([]*groupWatch, len(late))
-	for i, s := range late {
-		slices.SortStableFunc(s.late, func(a, b partitionHead) int { return cmp.Compare(b.age, a.age) })
-		watches[i] = newGroupWatch(s.group.group, s.members, s.late)
-	}
-	b.cluster.watchGroups(ctx, surveyWatchTime, watches...)
-	for i, w := range watches {
-		if w.err != nil && ctx.Err() != nil {
-			w.err = whyTimeRanOut(w)
-		}
-		late[i].reportWatch(w)
-	}
-}
-
-// whyTimeRanOut tells a broker that has fallen silent from a watch that began too late.
-func whyTimeRanOut(w *groupWatch) error {
-	const longestUsualAnswer = 2 * time.Second
-	if silence := w.took - w.answered; silence > longestUsualAnswer {
-		return fmt.Errorf("the broker stopped answering during the watch, and was silent for %v", silence.Round(time.Second))
-	}
-	return errNoTimeToWatch
-}
-
-// reportWatch notes how many members left and joined during the watch. It sorts the heads that the group has not
-// committed past (w.standing) into stuck, standing and, where the partition has no commit, unknown.
-func (s *queueSurvey) reportWatch(w *groupWatch) {
-	s.Watched = w.took
-	s.Left = w.left
-	s.Joined = w.joined
-	s.Unwatched = !s.known("stuck partitions", w.err)
-	var uncommitted []partitionHead
-	for _, head := range w.standing {
-		// A full ledger shows in the commit. The watch only rules out a passing one, and a head's age does that too.
-		switch isFull := s.backlog.blocked[head.partitionID].isFull; {
-		case isFull && (!s.Unwatched || head.age > surveyWatchTime):
-			s.Full = append(s.Full, s.describeFull(head.partitionID))
-		case s.Unwatched:
-		case !s.hasCommitIn(head.partitionID):
-			uncommitted = append(uncommitted, head)
-		case w.hasStalled(head):
-			s.Stuck = append(s.Stuck, s.describeHead(head)+s.describeOwner(head.partitionID))
-		default:
-			s.Standing = append(s.Standing, s.describeHead(head))
-		}
-	}
-	if len(uncommitted) > 0 {
-		s.Unknown = append(s.Unknown, fmt.Sprintf("whether old records wait in %s: the group has no offset there, and may have started at the latest record. "+
-			"Or it does not finish its first batch: %s. To watch longer: holdfast park --dry-run --observe 2m %s",
-			textfmt.Count(len(uncommitted), "partition"), s.describeHead(uncommitted[0]), textfmt.ShellOperands(s.Queue)))
-	}
 }
 
 func (s *queueSurvey) describeHead(head partitionHead) string {
@@ -332,19 +232,6 @@ func (s *queueSurvey) describeHead(head partitionHead) string {
 		return fmt.Sprintf("%s stays at offset %d, and its next record, at offset %d, is %s old", name, commit.At, head.offset, textfmt.Age(head.age))
 	}
 	return fmt.Sprintf("%s stays at offset %d, whose record is %s old", name, head.offset, textfmt.Age(head.age))
-}
-
-func (s *queueSurvey) describeFull(id partitionID) string {
-	keys := s.backlog.blocked[id]
-	return fmt.Sprintf("%s has %s, with %s behind the failed ones", s.namePartition(id),
-		textfmt.Amount(int64(len(keys.hashes)), "blocked key"), textfmt.Amount(keys.behind, "record"))
-}
-
-func (s *queueSurvey) describeOwner(id partitionID) string {
-	if owner := s.members.ownerOf(id); owner != "" {
-		return "; its owner is " + owner
-	}
-	return ""
 }
 
 // namePartition names a partition for people. It leaves out the topic if that is the one in the queue's name.

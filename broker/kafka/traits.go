@@ -36,9 +36,8 @@ func (b *Broker) Tools() broker.Tools {
 		Surveyor:           b,
 		Watcher:            b,
 		Operations: queues.Tools{
-			ReadFlow:         b.ReadFlow,
-			Totals:           b.Totals,
-			QuickSurvey:      b.QuickSurvey,
+			ReadSettings:     b.ReadSettings,
+			Sample:           b.Sample,
 			FindParkedQueues: b.FindParkedQueues,
 			RetryPlace:       b.RetryPlace,
 			InPlaceQueues:    b.InPlaceQueues,

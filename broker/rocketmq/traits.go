@@ -23,7 +23,7 @@ func (b *Broker) Tools() broker.Tools {
 		SetFilter:  b.SetFilter,
 		Surveyor:   b,
 		Operations: queues.Tools{
-			ReadFlow:         b.ReadFlow,
+			Sample:           b.Sample,
 			FindParkedQueues: b.FindParkedQueues,
 			CheckRemoval:     b.CheckRemoval,
 			DescribeBacklog:  b.DescribeBacklog,

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -25,7 +26,7 @@ import (
 
 // DefaultObserve is the time between two snapshots of RabbitMQ, whose difference shows stalls and growth. It is longer
 // than RabbitMQ's statistics interval of 5 s.
-const DefaultObserve = 10 * time.Second
+const DefaultObserve = flow.WatchTime
 
 // DefaultTimeout bounds the probe of one source, not counting the time between two snapshots.
 const DefaultTimeout = 45 * time.Second
@@ -45,8 +46,8 @@ type GatherConfig struct {
 	Manifests  []string      // files that describe a topology
 	Service    ServiceConfig // the service whose queues and login are checked
 
-	// Observe is the time between two snapshots of RabbitMQ. Only one is taken if Observe is 0, or if Before supplies
-	// the earlier one.
+	// Observe is how long the queues are watched, which on RabbitMQ is the time between two snapshots. Only one is taken
+	// if Observe is 0, or if Before supplies the earlier one.
 	Observe time.Duration
 	Before  *management.Snapshot
 
@@ -65,8 +66,8 @@ type GatherConfig struct {
 	// KnownQueues are examined if Service names none, and the driver cannot list the queues that have consumers.
 	KnownQueues []string
 
-	// Surveys lets repeated calls reuse the driver's status report on SQS, which charges for each request. It may be
-	// nil.
+	// Surveys lets repeated calls reuse the driver's status report on SQS, which charges for each request, and
+	// compare their samples with the last ones. It may be nil.
 	Surveys *SurveyMemo
 
 	// ParkedAges lets repeated calls on SQS and Pub/Sub seldom read the parked queues for their age. It may be nil.

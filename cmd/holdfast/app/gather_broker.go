@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -39,7 +40,7 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 	if surveyor == nil {
 		return nil, fmt.Errorf("%w: this driver cannot examine its broker", broker.ErrUnsupported)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout+c.Observe)
 	defer cancel()
 	names, whyIncomplete := c.surveyedQueues(ctx, b)
 	survey, err := surveyor.Survey(ctx, names)
@@ -49,12 +50,47 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 	drained := drainedParkedQueues(ctx, b, &survey)
 	c.countDeadLetters(ctx, b, &survey)
 	ages := c.ParkedAges.ages(ctx, b, &survey, drained)
+	watches := c.watchQueuesWithWork(ctx, b, &survey)
 	return func(f *doctor.Facts) {
-		f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained, ParkedCopyAges: ages}
+		f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Watches: watches, Drained: drained, ParkedCopyAges: ages}
 		if whyIncomplete != "" {
 			f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+whyIncomplete)
 		}
 	}, nil
+}
+
+// watchQueuesWithWork watches the queues in which the survey has found messages. A monitor takes one sample at each poll,
+// and compares it with the last.
+func (c GatherConfig) watchQueuesWithWork(ctx context.Context, b Broker, survey *broker.Survey) map[string]flow.Watch {
+	var names []string
+	for i := range survey.Sources {
+		s := &survey.Sources[i]
+		mayHaveTransaction := survey.Offsets && s.Consumers > 0 // only a sample counts the records behind an open one
+		if s.Err == nil && (s.Ready+s.Unsettled+s.Copies+s.BehindKey > 0 || mayHaveTransaction) {
+			names = append(names, s.Queue)
+		}
+	}
+	watches := flow.Watcher{Sample: samplerOf(b), For: c.Observe}.Watch(ctx, names)
+	if c.Surveys != nil {
+		c.Surveys.addEarlierSamples(watches)
+	}
+	return watches
+}
+
+// addEarlierSamples puts the sample of the last poll before each watch, and keeps the latest for the next.
+func (m *SurveyMemo) addEarlierSamples(watches map[string]flow.Watch) {
+	earlier := m.samples
+	m.samples = map[string]flow.Sample{}
+	for queue, watch := range watches {
+		if len(watch.Samples) == 0 {
+			continue
+		}
+		m.samples[queue] = *watch.Last()
+		if sample, has := earlier[queue]; has {
+			watch.Samples = slices.Insert(watch.Samples, 0, sample)
+			watches[queue] = watch
+		}
+	}
 }
 
 // surveyedQueues returns the queues to examine: those that Service names, or else those that the driver or the
@@ -200,6 +236,8 @@ const billedSurveyInterval = 2 * time.Minute
 type SurveyMemo struct {
 	at    time.Time           // when the last survey began; zero if it must not be reused
 	apply func(*doctor.Facts) // adds its results
+
+	samples map[string]flow.Sample // of the last survey, by queue, on any broker
 
 	// pingRefused says that the broker answered the last ping with an error. That is normal for a login which may not
 	// list the queues. So the survey is reused as long as the pings agree, and repeated when one differs from the last.

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -43,40 +42,66 @@ func (n NamedQueues) Gather(ctx context.Context) (f *doctor.Facts, err error) {
 }
 
 func (n NamedQueues) surveyAndWatch(ctx context.Context, surveyor broker.Surveyor) (*doctor.BrokerFacts, error) {
-	var watches map[string]flow.Watch
+	facts := &doctor.BrokerFacts{}
 	var watching sync.WaitGroup
-	stop := make(chan struct{})
-	watching.Go(func() { watches = flow.Watcher{Read: n.Read, OnWait: n.OnWait, Stop: stop}.Watch(ctx, n.Names) })
+	watchCtx, stop := context.WithCancel(ctx)
+	defer stop()
+	watching.Go(func() { facts.Watches = n.Watch(watchCtx) })
+	before := n.readSettings(ctx)
 	survey, err := surveyor.Survey(ctx, n.Names)
 	if !slices.ContainsFunc(survey.Sources, func(s broker.SourceSurvey) bool { return !findings.IsExplained(&s) }) {
-		close(stop)
+		stop()
 	}
 	watching.Wait()
-	for i := range survey.Sources {
-		// A client that the broker does not list, such as Flink on Kafka, shows only by its progress.
-		if s := &survey.Sources[i]; s.Consumers == 0 && watches[s.Queue].ShowsProgress() {
-			s.Consumers = -1
+	facts.Product, facts.Survey, facts.Settings = survey.Product, survey, before
+	for queue, settings := range before { // leave out the warnings of a passing state, such as a rebalance
+		if len(settings.Warnings) > 0 && len(facts.Watches[queue].Samples) > 1 {
+			if after, err := n.ReadSettings(ctx, queue); err == nil {
+				settings.Warnings = slices.DeleteFunc(settings.Warnings, func(text string) bool { return !slices.Contains(after.Warnings, text) })
+				facts.Settings[queue] = settings
+			}
 		}
 	}
-	return &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Watches: watches}, err
+	return facts, err
 }
 
 // Watch watches the counts of the queues, and gathers nothing else.
 func (n NamedQueues) Watch(ctx context.Context) map[string]flow.Watch {
-	return flow.Watcher{Read: n.Read, OnWait: n.OnWait}.Watch(ctx, n.Names)
+	return flow.Watcher{Sample: samplerOf(n.Driver), For: flow.WatchTime, OnWait: n.OnWait}.Watch(ctx, n.Names)
 }
 
-// Read takes one reading of a queue. If the driver has no call for that, it uses the counts that every driver gives.
-func (n NamedQueues) Read(ctx context.Context, queue string) (flow.Reading, error) {
-	if read := queues.ToolsOf(n.Driver).ReadFlow; read != nil {
+func samplerOf(driver broker.Sifter) func(context.Context, string) (flow.Sample, error) {
+	return func(ctx context.Context, queue string) (flow.Sample, error) {
+		return queues.TakeSample(ctx, driver, queue)
+	}
+}
+
+// ReadSettings returns nothing if the driver has no call for that.
+func (n NamedQueues) ReadSettings(ctx context.Context, queue string) (flow.Settings, error) {
+	if read := queues.ToolsOf(n.Driver).ReadSettings; read != nil {
 		return read(ctx, queue)
 	}
-	depth, err := broker.DescribeQueue(ctx, n.Driver, queue)
-	reading := flow.Reading{Waiting: int64(depth.Messages)}
-	if !depth.Blind {
-		reading.Consumers = optional.Counted(int64(depth.Consumers))
+	return flow.Settings{}, nil
+}
+
+// readSettings leaves out the queues for which that fails. The survey reports their errors.
+func (n NamedQueues) readSettings(ctx context.Context) map[string]flow.Settings {
+	const maxAtOnce = 8
+	read, slots := make([]flow.Settings, len(n.Names)), make(chan struct{}, maxAtOnce)
+	var reading sync.WaitGroup
+	for i, queue := range n.Names {
+		slots <- struct{}{}
+		reading.Go(func() {
+			read[i], _ = n.ReadSettings(ctx, queue)
+			<-slots
+		})
 	}
-	return reading, err
+	reading.Wait()
+	all := map[string]flow.Settings{}
+	for i, queue := range n.Names {
+		all[queue] = read[i]
+	}
+	return all
 }
 
 func (n NamedQueues) watchRabbitMQ(ctx context.Context, f *doctor.Facts) error {

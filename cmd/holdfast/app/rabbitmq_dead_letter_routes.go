@@ -39,7 +39,7 @@ type deadLetterRoutes struct {
 
 	mu     sync.Mutex
 	index  *topology.Index
-	delays map[string]delayQueue // by name
+	delays map[string]doctor.DelayQueue // by name
 	readAt time.Time
 }
 
@@ -80,7 +80,7 @@ func (r *deadLetterRoutes) refresh(ctx context.Context) {
 	if s, err := r.client.Snapshot(ctx); err == nil {
 		if t := doctor.Topologies(s)[r.vhost]; t != nil {
 			r.index = topology.NewIndex(t)
-			r.delays = findDelayQueues(&doctor.Facts{RabbitMQ: s}, r.vhost)
+			r.delays = (&doctor.Facts{RabbitMQ: s}).DelayQueues(r.vhost)
 		}
 	}
 }
@@ -93,10 +93,10 @@ func (r *deadLetterRoutes) serviceRetryTime(ctx context.Context, source *managem
 	total = requeues.DelayedRetryOf(source.InForce()).Total()
 	anyWaiting := source.Delayed > 0
 	for name, delay := range r.currentDelays(ctx) {
-		if delay.source != source.Name || !delay.hasRetries() {
+		if delay.Source != source.Name || !delay.HasRetries() {
 			continue
 		}
-		total += delay.ttl
+		total += delay.TTL
 		if !anyWaiting {
 			q := management.Queue{VHost: r.vhost, Name: name}
 			err := r.client.Queue(ctx, &q)
@@ -109,7 +109,7 @@ func (r *deadLetterRoutes) serviceRetryTime(ctx context.Context, source *managem
 	return total
 }
 
-func (r *deadLetterRoutes) currentDelays(ctx context.Context) map[string]delayQueue {
+func (r *deadLetterRoutes) currentDelays(ctx context.Context) map[string]doctor.DelayQueue {
 	r.current(ctx) // refreshes r.delays if they are too old
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,7 +13,7 @@ func TestListRabbitMQ_tells_retries_from_scheduled_messages(t *testing.T) {
 			Name: name, Messages: 5,
 			Arguments: management.Arguments{"x-message-ttl": 1000.0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"},
 		}).Facts
-		list := rabbitMQList{facts: facts, delays: findDelayQueues(facts, "/")}
+		list := rabbitMQList{facts: facts, delays: facts.DelayQueues("/")}
 		got := list.describe(&facts.RabbitMQ.Queues[1])
 		counted := got.Role == queues.RoleRetry && got.OnlySource() == "orders"
 		named := got.Role == "" && got.DelaysFor == "orders"

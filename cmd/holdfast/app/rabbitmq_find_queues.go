@@ -62,7 +62,7 @@ type rabbitMQList struct {
 	exists     map[string]bool
 	consumed   map[string]bool   // dead-letter queues that have a consumer
 	namespaces map[string]string // for each queue that is bound to the exchange of a Holdfast namespace, that namespace
-	delays     map[string]delayQueue
+	delays     map[string]doctor.DelayQueue
 
 	// These are upper bounds for the unacknowledged messages: see unackedByQueue.
 	unacked      map[string]int64
@@ -70,7 +70,7 @@ type rabbitMQList struct {
 }
 
 func newRabbitMQList(facts *doctor.Facts, vhost string) *rabbitMQList {
-	list := &rabbitMQList{facts: facts, consumed: facts.ConsumedDeadLetters(vhost), exists: map[string]bool{}, delays: findDelayQueues(facts, vhost)}
+	list := &rabbitMQList{facts: facts, consumed: facts.ConsumedDeadLetters(vhost), exists: map[string]bool{}, delays: facts.DelayQueues(vhost)}
 	list.unacked, list.unackedOfAny = unackedByQueue(facts.RabbitMQ)
 	for i := range facts.RabbitMQ.Queues {
 		list.exists[facts.RabbitMQ.Queues[i].Name] = true
@@ -152,7 +152,7 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 	}
 	out.Role = l.foreignRole(q, out)
 	if out.Role == "" {
-		l.delays[q.Name].addTo(out) // this may give it a role
+		addDelayQueue(l.delays[q.Name], out) // this may give it a role
 	}
 	out.Forwards = l.facts.RoleOf(q) == doctor.RoleWaiting // its messages expire into another queue
 	if out.Role == "" {                                    // it holds no failures, so it is a work queue, unless nothing shows a service

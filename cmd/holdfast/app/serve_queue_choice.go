@@ -94,7 +94,7 @@ func (w *queueWatch) queuesMeantBy(ctx context.Context, name string) []string {
 // addFailureSource adds name to the list, because serve takes or has stored its failed messages. name may also be a
 // topic, or something that is no work queue.
 func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name string, view *brokerView) {
-	if q := view.listed[name]; q != nil && !isMeantToBeConsumed(view.Facts, q) {
+	if q := view.listed[name]; q != nil && !view.Facts.IsMeantToBeConsumed(q) {
 		// It does not look like a work queue. But a work queue with a TTL looks like a delay queue once its consumer has
 		// died. So watch it, unless it is a stream, a failure queue, or a delay queue that leads to a service.
 		isStreamOrFailureQueue := q.Type == "stream" || view.Facts.RoleOf(q).Kept()
@@ -121,7 +121,7 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored stor
 		return all
 	}
 	for name, q := range view.listed {
-		if q.Exclusive || !isMeantToBeConsumed(view.Facts, q) {
+		if q.Exclusive || !view.Facts.IsMeantToBeConsumed(q) {
 			continue
 		}
 		hasConsumer := q.Consumers > q.Passing // other than Holdfast's own commands and serve
@@ -190,14 +190,6 @@ func (w *queueWatch) whyListIsIncomplete(view *brokerView) error {
 		return errors.New("RabbitMQ's management API does not answer: check --management")
 	}
 	return nil
-}
-
-// isMeantToBeConsumed reports whether the doctor takes q for a queue that is meant to have a consumer, whether or not
-// it has one now. It is false for a stream, a failure queue and a delay queue, for example.
-func isMeantToBeConsumed(facts *doctor.Facts, q *management.Queue) bool {
-	role := facts.RoleOf(q)
-	hasReaders := role == doctor.RoleSource || role == doctor.RoleFetched || role == doctor.RoleLatest
-	return hasReaders && q.Type != "stream"
 }
 
 // deadLetterSources returns the work queues whose dead letters serve takes. The finder knows most of them. But on

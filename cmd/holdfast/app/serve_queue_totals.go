@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
@@ -29,7 +29,7 @@ type brokerView struct {
 
 	// totals has each queue's counters, including what its delay and hold queues show of its failures. It is empty if
 	// the poll is older than maxTotalsAge.
-	totals map[string]*optional.Totals
+	totals map[string]*flow.Sample
 
 	// delayQueues has the queues in which each one's retries wait.
 	delayQueues map[string][]string
@@ -42,102 +42,34 @@ type brokerView struct {
 }
 
 func newBrokerView(look console.Look) *brokerView {
-	v := &brokerView{Look: look, listed: listedQueues(look), totals: map[string]*optional.Totals{}, leadsToService: map[string]bool{}}
-	if len(v.listed) > 0 {
-		v.delayQueues = map[string][]string{}
-		v.withDelayedTasks = queuerole.WithDelayedTasks(look.Facts.RabbitMQ, look.VHost)
+	v := &brokerView{Look: look, listed: listedQueues(look), delayQueues: map[string][]string{}, leadsToService: map[string]bool{}}
+	if len(v.listed) == 0 {
+		return v
+	}
+	v.withDelayedTasks = queuerole.WithDelayedTasks(look.Facts.RabbitMQ, look.VHost)
+	if time.Since(look.Facts.RabbitMQ.AskedAt) <= maxTotalsAge {
+		v.totals = look.Facts.Samples(look.VHost)
 	}
 	for name, q := range v.listed {
-		v.totals[name] = totalsOf(q)
-		v.totals[name].KeepsOrder = q.Unacked > 0 && look.Facts.RabbitMQ.KeepsOrder(q)
-	}
-	// Add Holdfast's own delay queues (rungs) and hold queues to the totals of their work queue.
-	for _, q := range v.listed {
-		if workQueueTotals := v.totals[returnsTo(look.Facts, q)]; workQueueTotals != nil {
-			workQueueTotals.DelayedOrHeld += q.Messages
-			workQueueTotals.Overdue += q.DeadLetter // they have expired, but have not reached the work queue
-			// Copies counts failures, and each publish to a delay queue is one. That is not so for a hold queue, whose
-			// messages are published again about three times a minute. There, only the growth of DelayedOrHeld shows
-			// new failures.
-			if look.Facts.RoleOf(q) == doctor.RoleRung {
-				workQueueTotals.Copies += q.Totals.Published
-				source := returnsTo(look.Facts, q)
-				v.delayQueues[source] = append(v.delayQueues[source], q.Name)
-			}
+		if source := look.Facts.ReturnsTo(q); v.listed[source] != nil && look.Facts.RoleOf(q) == doctor.RoleRung {
+			v.delayQueues[source] = append(v.delayQueues[source], name)
 		}
 	}
-	for name, delay := range findDelayQueues(look.Facts, look.VHost) {
-		v.addDelayQueue(v.listed[name], delay)
-	}
-	if len(v.listed) > 0 && time.Since(look.Facts.RabbitMQ.AskedAt) > maxTotalsAge {
-		clear(v.totals)
+	for name, delay := range look.Facts.DelayQueues(look.VHost) {
+		v.leadsToService[name] = true
+		if delay.HasRetries() {
+			v.delayQueues[delay.Source] = append(v.delayQueues[delay.Source], name)
+		}
 	}
 	return v
 }
 
-// totalsOf returns the counters of q. Finished stays unknown if q has no statistics (Brief), or has counted no delivery
-// yet. RabbitMQ counts neither deliveries nor acknowledgements for AMQP 1.0, so a zero would prove nothing.
-func totalsOf(q *management.Queue) *optional.Totals {
-	t := q.Totals
-	// Automatic counts the deliveries with auto-ack. Delayed are the messages that RabbitMQ itself delays before a
-	// retry.
-	totals := &optional.Totals{Delivered: t.Delivered + t.Automatic, Redelivered: t.Redelivered, Unsettled: q.Unacked, Retrying: q.Delayed, Published: t.Published}
-	if !q.Brief && t.Finished()+t.Delivered > 0 {
-		totals.Finished = optional.Counted(t.Finished())
-	}
-	return totals
-}
-
-// addDelayQueue adds q, a delay queue of another library, to the totals of the work queue into which its messages
-// expire.
-func (v *brokerView) addDelayQueue(q *management.Queue, delay delayQueue) {
-	v.leadsToService[q.Name] = true
-	totals := v.totals[delay.source]
-	if totals == nil {
-		return
-	}
-	totals.Overdue += q.DeadLetter
-	if delay.isNamedForRetries {
-		totals.Copies += q.Totals.Published // these count as failures
-	} else {
-		totals.Delayed += q.Totals.Published // these may be a producer's scheduled messages
-	}
-	if delay.hasRetries() {
-		totals.Retrying += q.Messages
-		v.delayQueues[delay.source] = append(v.delayQueues[delay.source], q.Name)
-	}
-}
-
-// returnsTo returns the work queue to which the messages of one of Holdfast's delay or hold queues return, or "". It
-// goes by their names, which are NAMESPACE.retry.DELAY.QUEUE, perhaps with -keyed after the delay, and QUEUE.hold.
-func returnsTo(facts *doctor.Facts, q *management.Queue) string {
-	switch facts.RoleOf(q) {
-	case doctor.RoleHold:
-		return strings.TrimSuffix(q.Name, topology.Hold(""))
-	case doctor.RoleRung:
-		_, delayAndSource, _ := strings.Cut(q.Name, ".retry.")
-		_, source, _ := strings.Cut(delayAndSource, ".")
-		return source
-	default:
-		return ""
-	}
-}
-
 // listedQueues returns what RabbitMQ's management API has last said, by queue.
 func listedQueues(look console.Look) map[string]*management.Queue {
-	return queuesOf(look.Facts, look.VHost)
-}
-
-func queuesOf(facts *doctor.Facts, vhost string) map[string]*management.Queue {
-	listed := map[string]*management.Queue{}
-	if facts != nil && facts.RabbitMQ != nil {
-		for i := range facts.RabbitMQ.Queues {
-			if q := &facts.RabbitMQ.Queues[i]; q.VHost == vhost {
-				listed[q.Name] = q
-			}
-		}
+	if look.Facts == nil {
+		return nil
 	}
-	return listed
+	return doctor.QueuesIn(look.Facts.RabbitMQ, look.VHost)
 }
 
 // fillInNumbers fills in the numbers of q that RabbitMQ's management API has given, if they can be trusted.

@@ -358,7 +358,7 @@ func (w *queueWatch) askAboutWorkQueue(ctx context.Context, q *incident.Queue, w
 // countWorkQueue asks the driver for the queue's running totals if it has those, and for its depth unless the totals
 // include that. If the totals fail, the queue is judged by its depth alone.
 func (w *queueWatch) countWorkQueue(ctx context.Context, q *incident.Queue) {
-	if count := queues.ToolsOf(w.Driver).Totals; count != nil {
+	if count := queues.ToolsOf(w.Driver).Sample; count != nil {
 		if totals, err := count(ctx, q.Queue); err == nil {
 			q.Totals = &totals
 		}

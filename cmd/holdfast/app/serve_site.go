@@ -227,7 +227,7 @@ func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 // recountUntil counts the failure queues again during a long pause between two scans. That matters on SQS, where only
 // new dead letters show that a service fails, and where counting is cheap although listing is not.
 func (b *siteBroker) recountUntil(ctx context.Context, end time.Time) {
-	countsCheaply := queues.ToolsOf(b.finder.driver).Totals != nil
+	countsCheaply := queues.ToolsOf(b.finder.driver).Sample != nil
 	pause := max(b.monitor.cfg.Every, queueWatchInterval)
 	for countsCheaply && time.Until(end) > pause && wait.Sleep(ctx, pause) {
 		b.finder.recount(ctx, b.monitor.cfg.Timeout)

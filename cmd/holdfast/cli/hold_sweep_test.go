@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/app"
 	"github.com/holdfast-mq/holdfast/cmd/holdfast/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -105,8 +105,8 @@ func (b busyConsumerBroker) Tools() broker.Tools {
 	return tools
 }
 
-func (busyConsumerBroker) Totals(context.Context, string) (optional.Totals, error) {
-	return optional.Totals{Unsettled: 2}, nil
+func (busyConsumerBroker) Totals(context.Context, string) (flow.Sample, error) {
+	return flow.Sample{Unsettled: 2}, nil
 }
 
 func TestSummary_counts_the_messages_that_consumers_have(t *testing.T) {

@@ -69,3 +69,11 @@ func Age(d time.Duration) string {
 func LargestFirst[K cmp.Ordered](counts map[K]int64) []K {
 	return slices.SortedFunc(maps.Keys(counts), func(a, b K) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b)) })
 }
+
+// LowerFirst turns a sentence of ours, which begins with an ASCII letter, into a clause.
+func LowerFirst(sentence string) string {
+	if sentence == "" {
+		return ""
+	}
+	return strings.ToLower(sentence[:1]) + sentence[1:]
+}

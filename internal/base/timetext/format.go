@@ -2,6 +2,7 @@ package timetext
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -16,4 +17,17 @@ func Format(d time.Duration) string {
 		return fmt.Sprintf("%d h", d/time.Hour)
 	}
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
+}
+
+// Exact formats a duration without rounding, because people compare a setting with their own configuration. It drops
+// trailing zero units, so 1h0m0s becomes 1h.
+func Exact(d time.Duration) string {
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
 }

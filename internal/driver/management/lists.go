@@ -55,7 +55,7 @@ var listEndpoints = []listEndpoint{
 	{path: "operator-policies", perVHost: true, grant: policiesGrant, add: addOperatorPolicy},
 	{path: "permissions", grant: "the tag administrator", add: addPermission},
 	{path: "topic-permissions", grant: "the tag administrator", add: addTopicPermission},
-	{path: "connections", grant: monitoringGrant, paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
+	{path: "connections", grant: monitoringGrant, paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at,timeout,recv_oct"},
 	{path: "channels", grant: monitoringGrant, paged: true, options: bypassCache, add: addChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
 		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,idle_since,message_stats"},
 	{path: "consumers", grant: monitoringGrant, perVHost: true, add: addConsumer},
@@ -160,8 +160,10 @@ func addConnection(s *Snapshot, o object) {
 	}
 	c := Connection{
 		Name: o.text("name"), ClientName: client, VHost: o.text("vhost"), User: o.text("user"),
-		State: o.text("state"), Node: o.text("node"), Channels: o.number("channels"),
+		State: o.text("state"), Node: o.text("node"), Channels: o.number("channels"), Received: o.number("recv_oct"),
 	}
+	_, tellsHeartbeat := o["timeout"]
+	c.HasNoHeartbeat = tellsHeartbeat && o.number("timeout") == 0
 	if at := o.number("connected_at"); at > 0 {
 		c.Since = time.UnixMilli(at).UTC()
 	}

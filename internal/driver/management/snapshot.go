@@ -202,6 +202,9 @@ type Connection struct {
 	Node       string
 	Channels   int64
 	Since      time.Time
+
+	Received       int64 // bytes from the client
+	HasNoHeartbeat bool
 }
 
 // Channel is one channel.

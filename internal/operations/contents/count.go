@@ -150,8 +150,8 @@ func isAbsent(err error) bool {
 // depth of 0 may hide a consumer's messages, and Waiting stays [Uncounted].
 func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string, depth broker.Depth) {
 	knowsUnacked := true
-	if tools := queues.ToolsOf(c.Driver); tools.Totals != nil {
-		totals, err := tools.Totals(ctx, source)
+	if tools := queues.ToolsOf(c.Driver); tools.Sample != nil {
+		totals, err := tools.Sample(ctx, source)
 		sum.WithConsumers = totals.Unsettled
 		sum.BehindKey = totals.BehindKey
 		sum.MayHaveFailed = totals.KeepsOrder && sum.WithConsumers > 0

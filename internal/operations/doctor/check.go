@@ -82,9 +82,8 @@ type Report struct {
 	// Blind lists the blind spots: what could not be inspected, and why.
 	Blind []string `json:"blind,omitempty"`
 
-	// Standing lists Kafka partitions that made no progress, but may be healthy: their consumers may still be working
-	// on a batch, or their records wait behind an open transaction. These are not findings, so they do not count in
-	// [Report.Worst].
+	// Standing lists the queues in which work waits and has not been seen to succeed, but which may be healthy: a batch, a
+	// backoff or a transaction can take minutes. These are not findings, so they do not count in [Report.Worst].
 	Standing []string `json:"standing,omitempty"`
 
 	// Sources are the sources that were read. Missed are those that were requested but gave nothing.
@@ -128,9 +127,7 @@ func Run(f *Facts, checks []Check) Report {
 		r.Findings = append(r.Findings, c.run(f)...)
 	}
 	r.Blind = f.blindSpots()
-	if f.Broker != nil {
-		r.Standing = f.Broker.standingPartitions()
-	}
+	r.Standing = f.standing()
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		if a.Severity != b.Severity {
 			return int(b.Severity - a.Severity)

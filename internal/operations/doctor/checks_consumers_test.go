@@ -317,13 +317,6 @@ func TestAQueueThatWaitsItsTurnIsNotStuck(t *testing.T) {
 	}
 }
 
-func TestAChannelWithoutUnackedMessagesBlocksNoQueue(t *testing.T) {
-	q, standby := &management.Queue{Unacked: 1}, &management.Channel{Consumers: 2}
-	if (queueDelta{now: q, before: q}).mayBeBlockedBy(consumerChannel{standby, standby}) {
-		t.Error("the doctor would ask to restart it")
-	}
-}
-
 func TestAQueueThatIsFullOfBytes(t *testing.T) {
 	for _, c := range []struct {
 		ready, each, inHand int64

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -24,7 +23,7 @@ type Loop struct {
 // HF038 does not find a service that publishes a message to its delay queues without end, because the broker sees each
 // copy as a new message.
 func findLoops(f *Facts) []Finding {
-	found := findRequeueLoops(f)
+	found := findJudged("HF038")(f)
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			queue := v.queues[i].Name
@@ -42,50 +41,6 @@ func findLoops(f *Facts) []Finding {
 		}
 	}
 	return found
-}
-
-// findRequeueLoops finds queues whose consumers requeued messages more than once between the snapshots. It excuses
-// requeues that can all be delayed retries. Those are a setting of quorum queues since RabbitMQ 4.3, and end at the
-// delivery limit.
-func findRequeueLoops(f *Facts) (found []Finding) {
-	for _, q := range f.queueDeltas() {
-		requeued := q.requeued()
-		retry := requeues.DelayedRetryOf(q.now.InForce())
-		if requeued <= 1 || retry.Explains(q.redeliveries()) {
-			continue
-		}
-		severity := Error
-		if requeued < minSignificantCount {
-			severity = Info // a consumer that keeps restarting looks the same
-		}
-		found = append(found, Finding{
-			Severity: severity, Subject: q.subject(),
-			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
-			Evidence: evidenceWithOwner(f, q.now.VHost, q.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(q.interval()), q.delta.Redelivered, q.delta.Acked)),
-			Notice:   "the service is busy with messages that fail, and the others are late",
-			Remedy:   slices.Concat(q.requeueRemedy(q.now), endRequeuesRemedy(retry)),
-		})
-	}
-	return found
-}
-
-// requeued returns a lower bound on the messages that were requeued between the snapshots. It is 0 unless there were
-// more than twice as many redeliveries as acknowledgements.
-func (q queueDelta) requeued() int64 {
-	if q.delta.Redelivered <= 2*q.delta.Acked {
-		return 0
-	}
-	// Each redelivered message was acknowledged, is still unacknowledged, or was requeued again. A restarted consumer
-	// gets each of its unacknowledged messages once more, so subtracting those keeps a restart from looking like a loop.
-	return q.delta.Redelivered - q.delta.Acked - max(q.before.Unacked, q.now.Unacked)
-}
-
-// redeliveries returns the numbers from which [requeues.DelayedRetry.Explains] decides whether the redeliveries are
-// delayed retries.
-func (q queueDelta) redeliveries() requeues.Redeliveries {
-	return requeues.Redeliveries{
-		Count: q.requeued(), Period: q.interval(), MostDelayed: max(q.before.Delayed, q.now.Delayed), Undelayed: q.now.Ready + q.now.Unacked,
-	}
 }
 
 func loopFinding(f *Facts, v *vhost, queue string, loop Loop) Finding {

@@ -50,11 +50,11 @@ var brokerChecks = []Check{
 	},
 	{
 		ID: "HF129", Title: "queue that delivers nothing", Needs: SourceBroker, Runbook: crashRunbook,
-		Find: perSource(findStoppedQueue),
+		Find: func(f *Facts) []Finding { return append(perSource(findStoppedQueue)(f), findJudged("HF129")(f)...) },
 	},
 	{
 		ID: "HF130", Title: "queue with messages and no consumer", Needs: SourceBroker, Runbook: crashRunbook,
-		Find: perSource(findNoConsumer),
+		Find: findJudged("HF130"),
 	},
 	{
 		ID: "HF131", Title: "queue that is full", Needs: SourceBroker, Runbook: deadLetterRunbook,
@@ -73,8 +73,8 @@ var brokerChecks = []Check{
 		Find: findBrokerProblems,
 	},
 	{
-		ID: "HF135", Title: "partition whose consumer makes no progress", Needs: SourceBroker, Runbook: poisonRunbook,
-		Find: perSource(findStalledPartitions),
+		ID: "HF135", Title: "partition or queue whose consumers make no progress", Needs: SourceBroker, Runbook: poisonRunbook,
+		Find: findJudged("HF135"),
 	},
 	{
 		ID: "HF136", Title: "retries and replays that no consumer reads", Needs: SourceBroker, Runbook: deadLetterRunbook,
@@ -82,7 +82,7 @@ var brokerChecks = []Check{
 	},
 	{
 		ID: "HF137", Title: "messages that are delivered again and again", Needs: SourceBroker, Runbook: poisonRunbook,
-		Find: perSource(findEndlessRedeliveries),
+		Find: findJudged("HF137"),
 	},
 	{
 		ID: "HF138", Title: "dead letters of other clients that wait for a person", Needs: SourceBroker, Runbook: deadLetterRunbook,
@@ -175,11 +175,23 @@ func sourceSubject(s *broker.SourceSurvey) string { return fmt.Sprintf("queue %q
 func (b *BrokerFacts) blindSpots() (all []string) {
 	all = append(all, b.Survey.Unknown...)
 	for i := range b.Survey.Sources {
-		for _, text := range b.Survey.Sources[i].Unknown {
-			all = append(all, sourceSubject(&b.Survey.Sources[i])+": "+text)
+		s := &b.Survey.Sources[i]
+		for _, text := range s.Unknown {
+			all = append(all, sourceSubject(s)+": "+text)
+		}
+		if err := b.Watches[s.Queue].Err; err != nil && s.Err == nil && !isNoWorkQueue(err) {
+			all = append(all, sourceSubject(s)+": "+WhetherItMoves+err.Error())
 		}
 	}
 	return all
+}
+
+// WhetherItMoves begins the blind spot of a queue that could not be watched.
+const WhetherItMoves = "whether its messages move: "
+
+// isNoWorkQueue reports whether a sample of a queue that exists has failed because that only keeps dead letters.
+func isNoWorkQueue(err error) bool {
+	return errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrConfig)
 }
 
 // backlogText describes a queue's backlog.

@@ -54,6 +54,9 @@ type Facts struct {
 	vhostsOnce sync.Once
 	vhostList  []*vhost
 
+	judgedOnce sync.Once
+	judged     map[Head]*Judged
+
 	channelsOnce             sync.Once
 	channels, channelsBefore map[string]*management.Channel
 }

@@ -75,8 +75,11 @@ type BrokerFacts struct {
 	Product string
 	Survey  broker.Survey
 
-	// Watches has the readings of each queue. Only holdfast queue NAME takes those.
+	// Watches has the samples of the queues that were watched, which an empty one need not be.
 	Watches map[string]flow.Watch
+
+	// Settings is only read for holdfast queue NAME.
+	Settings map[string]flow.Settings
 
 	// Drained lists the parked queues whose messages are moved into a failure store.
 	Drained []string

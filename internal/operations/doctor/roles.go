@@ -279,3 +279,11 @@ func (n Names) Role(name string) Role {
 	}
 	return RoleForeign
 }
+
+// IsMeantToBeConsumed reports whether the doctor takes q for a queue that is meant to have a consumer, whether or not
+// it has one now. It is false for a stream, a failure queue and a delay queue, for example.
+func (f *Facts) IsMeantToBeConsumed(q *management.Queue) bool {
+	role := f.RoleOf(q)
+	hasReaders := role == RoleSource || role == RoleFetched || role == RoleLatest
+	return hasReaders && q.Type != "stream"
+}

@@ -77,13 +77,6 @@ func (f *Facts) queueDeltas() (all []queueDelta) {
 	return all
 }
 
-// stalled reports whether messages were ready in both snapshots, and none was delivered or acknowledged in between.
-func (q queueDelta) stalled() bool {
-	backlogStayed := q.before.Ready > 0 && q.now.Ready >= q.before.Ready
-	movements := q.delta.Delivered + q.delta.Automatic + q.delta.Fetched + q.delta.Acked
-	return backlogStayed && movements == 0
-}
-
 // minGapForUnacked is how far apart two snapshots must be for a check that compares a queue's unacknowledged messages
 // with other numbers. That count can be ten seconds old, and the one in the second snapshot must not predate the first
 // snapshot. The gap is only nine seconds, because snapshots that are taken every ten are sometimes a little closer.

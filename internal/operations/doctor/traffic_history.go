@@ -42,39 +42,22 @@ func (f *Facts) Open() (paths []string) {
 // path returns the key of the queue's history.
 func (q queueDelta) path() string { return management.PathOfQueue(q.now.VHost, q.now.Name) }
 
-// stallDuration returns for how long consumers have finished nothing while messages waited, and how bad that is. path
-// names the history of their queue, or of one channel. finished is the present count of finished messages there, and
-// channels are the consumers' channels.
-//
-// A stall is a warning once it is much longer than any earlier pause in the history, and an error if it also exceeds
-// [stuckAfter]. If nothing was finished in the whole history, we do not know how long a message usually takes. Then
-// only stuckAfter applies.
-func (t traffic) stallDuration(path string, finished int64, channels ...consumerChannel) (time.Duration, Severity) {
+// stallDuration returns for how long consumers have finished nothing while messages waited, and the longest such time
+// before. That says nothing unless some message was finished in the whole history (isPaceKnown). path names the history of
+// their queue, or of one channel. finished is the present count of finished messages there, and channels are the consumers'.
+func (t traffic) stallDuration(path string, finished int64, channels ...consumerChannel) (stall, longest time.Duration, isPaceKnown bool) {
 	past := t.history[path]
 	last := len(past) - 1
 	if last < 0 || finished > past[last].Finished || past[last].Messages == 0 {
-		return t.interval(), Info // there is no history, or the stall began after its last sample
+		return 0, 0, false // there is no history, or the stall began after its last sample
 	}
 	began := last // walks back to the first sample of the stall
 	for began > 0 && past[began-1].Finished == past[began].Finished && past[began-1].Messages != 0 {
 		began--
 	}
 	// A new consumer is not to blame for the time that the queue waited before it connected.
-	stall := min(t.latest.TakenAt.Sub(past[began].At), t.longestConnected(channels))
-	stall = max(stall, t.interval())
-
-	paceIsKnown := past[0].Finished != finished // some message was finished since the history began
-	isUnusual := stall > 2*longestPause(past[:began+1])+time.Minute
-	switch {
-	case paceIsKnown && !isUnusual:
-		return stall, Info
-	case stall > stuckAfter:
-		return stall, Error
-	case paceIsKnown:
-		return stall, Warning
-	default:
-		return stall, Info
-	}
+	stall = min(t.latest.TakenAt.Sub(past[began].At), t.longestConnected(channels))
+	return stall, longestPause(past[:began+1]), past[0].Finished != finished
 }
 
 // longestConnected returns the age of the oldest connection among the channels.

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -35,6 +36,9 @@ type vhost struct {
 	certainTargets    map[string][]string // the possible targets that depend on no unknown key
 	deadLetterTargets map[string][]string // our best estimate: the possible targets, or the certain ones
 	deadLetterSources map[string][]string // the reverse of deadLetterTargets, without a queue's route to itself
+
+	hintOnce sync.Once
+	hint     string // see [vhost.hintAtUnusedQueues]
 }
 
 // vhosts returns the virtual hosts of the snapshot, sorted by name. They are built once, and shared by all checks.

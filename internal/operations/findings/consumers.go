@@ -16,11 +16,6 @@ const (
 	maxConsumerLines = 4
 
 	maxNameLength = 60
-
-	// mayBeRestart follows a line which says that nobody consumes a queue.
-	nobodyConsumes = "messages wait, and nobody consumes them now"
-	nobodyAsks     = "messages wait, and no consumer asks for one now"
-	mayBeRestart   = "A restart of the service looks the same: run this again in a minute."
 )
 
 // consumer is one client of a queue, on any broker.

@@ -42,7 +42,7 @@ func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) Qu
 		failureQueues = q.failureQueues()
 		undelivered = slices.Concat(q.describeUndelivered(), q.describeNearLimits())
 	case facts.Broker != nil:
-		r = surveyReport(facts.Broker, queue)
+		r = surveyReport(facts, queue)
 	default:
 		return Unchecked("the doctor has no answer from this broker")
 	}
@@ -54,17 +54,12 @@ func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) Qu
 		}
 	}
 	slices.SortStableFunc(r.Findings, worstFirst)
-	if facts.RabbitMQ != nil && slices.ContainsFunc(r.Findings, explainsLag) {
+	if facts.RabbitMQ != nil && slices.ContainsFunc(r.Findings, IsOfState) {
 		r.Lagging = nil
 	}
 	r.Lagging = append(r.Lagging, undelivered...)
 	return r
 }
-
-// explainsLag reports whether a finding about RabbitMQ already says that messages are not finished, so that the
-// lines in Lagging add nothing. The exception is HF045, which only says that the backlog grows, and not who has the
-// messages.
-func explainsLag(f doctor.Finding) bool { return IsOfState(f) && f.ID != "HF045" }
 
 // Unchecked returns the report about a queue that the doctor could not examine at all.
 func Unchecked(why string) QueueReport {

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
@@ -77,9 +78,13 @@ func TestForQueue_warns_that_a_delay_queue_must_get_no_consumer(t *testing.T) {
 }
 
 func TestForQueue_advises_a_longer_ack_wait_for_a_loop_of_good_messages(t *testing.T) {
-	report := surveyed(broker.SourceSurvey{Consumers: -1, Unsettled: 1, AckWaitName: "ack wait", Looping: "1 message unacknowledged"})
-	wantLines(t, report.Worst().Remedy[:1], "raise the ack wait")
-	nothingAcked := watchOf(func(s int64) flow.Reading { return acks(0, 8, 0, s/9*8) })
+	looping := watchOf(func(s int64) flow.Sample {
+		sample := acks(0, 1, s, 0)
+		sample.Repeating, sample.Rounds = 1, 12
+		return sample
+	})
+	wantLines(t, watched(looping, nil).Worst().Remedy[:1], "raise its AckWait")
+	nothingAcked := watchOf(func(s int64) flow.Sample { return acks(0, 8, 0, s/9*8) })
 	wantWords(t, watched(nothingAcked, nil), "If the messages are good, raise that")
 }
 
@@ -92,17 +97,20 @@ func TestForQueue_fits_its_advice_to_what_fills_a_queue(t *testing.T) {
 }
 
 func TestForQueue_advises_more_consumers_only_where_they_can_help(t *testing.T) {
-	growing := func(bottleneck string) flow.Watch {
-		return watchOf(func(s int64) flow.Reading {
+	growing := func(members, limit int64) flow.Watch {
+		return watchOf(func(s int64) flow.Sample {
 			r := offsets(500+s, s)
-			r.Bottleneck = bottleneck
+			if limit > 0 {
+				r = acks(500+s, limit, s, 0)
+				r.Setup.Limit, r.Setup.LimitName, r.Setup.LimitIsShared = optional.Counted(limit), "MaxAckPending", true
+			}
+			r.Consumers = optional.Counted(members)
 			return r
 		})
 	}
-	wantWords(t, watched(growing(""), nil), "Add consumers")
-	wantWords(t, watched(growing("it has one partition"), nil), "More consumers do not help: it has one partition", "Add consumers")
-	atLimit := func(s *broker.SourceSurvey) { s.Unsettled, s.UnsettledLimit = 5, 5 }
-	wantWords(t, watched(growing(""), atLimit), "More consumers do not help", "Add consumers")
+	wantWords(t, watched(growing(2, 0), nil), "Add consumers")
+	wantWords(t, watched(growing(3, 0), nil), "Each partition has a consumer already", "Add consumers")
+	wantWords(t, watched(growing(1, 5), nil), "Raise its MaxAckPending of 5", "Add consumers")
 
 	r := newRabbit()
 	r.makeSingleActive()

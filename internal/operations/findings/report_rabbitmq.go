@@ -61,9 +61,11 @@ func (q rabbitQueue) report() QueueReport {
 	switch {
 	case whyUnknown == "":
 		r.Checked = append(r.Checked, "traffic")
-		r.Lagging = q.describeLag(moved)
 	case !q.facts.RabbitMQ.Overview.StatsOff: // if statistics are off, the snapshot already says so
 		r.NotChecked = append(r.NotChecked, "whether its consumers finish messages: "+whyUnknown)
+	}
+	if judged := q.facts.Judgement(q.now.VHost, q.now.Name); judged != nil {
+		r.addDiagnosis(judged)
 	}
 	if q.seesAllClients() {
 		r.Checked = append(r.Checked, "consumers")
@@ -150,63 +152,6 @@ func (q rabbitQueue) describeTraffic(moved management.QueueTotals) []string {
 		return []string{text}
 	}
 	return []string{text, q.describeBindings()}
-}
-
-// describeLag reports messages that stand still or pile up. The doctor may have no finding for those, because a few
-// seconds prove no fault.
-func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) {
-	finished := moved.Acked + moved.Automatic + moved.Fetched // Automatic counts auto-acks, and Fetched basic.get
-	hadMessages := min(q.now.Messages, q.before.Messages) > 0
-	hadWork := hadMessages || max(moved.Published, moved.Delivered) > 1 // a single message may have come at the last moment
-	growth := q.now.Messages - q.before.Messages
-	switch {
-	case q.now.Messages > 0 && q.now.Consumers <= q.now.Passing: // Passing counts those that are not services, such as scans
-		return []string{nobodyConsumes, mayBeRestart}
-	case finished == 0 && hadWork && q.now.Unacked > 0:
-		return []string{
-			"no message was acknowledged in that time",
-			"A slow handler looks the same, and so do messages that wait for their key and fill the prefetch. The service's log says what it does.",
-		}
-	case finished == 0 && hadWork:
-		return []string{"no message was acknowledged in that time"}
-	case growth >= minSignificant && moved.Published > finished:
-		lines = describeGrowth(q.before.Messages, q.now.Messages, q.bottleneck())
-	}
-	lines = append(lines, q.describeSlowProgress(moved, finished)...)
-	if q.consumersHaveWholeBacklog(finished) {
-		lines = append(lines, "its consumers have taken all waiting messages, so a further consumer would get none of them: a lower prefetch leaves them in the queue")
-	}
-	return lines
-}
-
-// bottleneck says why more consumers would not help, or returns "".
-func (q rabbitQueue) bottleneck() string {
-	if q.now.IsSingleActive() && q.now.Consumers > q.now.Passing {
-		return doctor.SingleActiveBottleneck
-	}
-	return ""
-}
-
-// describeSlowProgress reports redeliveries, and a backlog that would take long to clear, in a queue whose consumers
-// finish messages.
-func (q rabbitQueue) describeSlowProgress(moved management.QueueTotals, finished int64) (lines []string) {
-	if moved.Redelivered > 1 {
-		lines = append(lines, "the same messages come again, while others are finished",
-			"A consumer gives them back, or loses its channel or connection. A restart looks the same, once: see the service's log.")
-	}
-	if finished == 0 || q.now.Ready < minSignificant {
-		return lines
-	}
-	if timeToClear := q.watched() / time.Duration(finished) * time.Duration(q.now.Messages); timeToClear > longWait {
-		lines = append(lines, describeSlowDrain(timeToClear, q.bottleneck())...)
-	}
-	return lines
-}
-
-// consumersHaveWholeBacklog reports whether the consumers have taken every message, and far more than they finished
-// during the watch. That only matters if a further consumer could help.
-func (q rabbitQueue) consumersHaveWholeBacklog(finished int64) bool {
-	return q.bottleneck() == "" && q.now.Ready == 0 && min(q.now.Unacked, q.before.Unacked) >= finished+minSignificant
 }
 
 // describeBindings lists the bindings of a queue at which nothing arrives, so that a person can compare them with the

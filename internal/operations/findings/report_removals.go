@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -22,7 +23,7 @@ func describeRemovals(q *management.Queue) (lines []string) {
 		removes = "RabbitMQ dead-letters"
 	}
 	if ttl, has := inForce.Number(topology.ArgMessageTTL); has {
-		age := exactAge(time.Duration(ttl) * time.Millisecond)
+		age := timetext.Exact(time.Duration(ttl) * time.Millisecond)
 		lines = append(lines, fmt.Sprintf("%s a message that has waited for %s (%s)", removes, age, whereSet(q, topology.ArgMessageTTL)))
 	}
 	whenFull := removes + " the oldest messages"
@@ -119,7 +120,7 @@ func (q rabbitQueue) describeNearLimits() (lines []string) {
 		ttl := time.Duration(milliseconds) * time.Millisecond
 		// Without a delivery, assume that one was about to come. That errs towards a short wait.
 		if wait := q.watched() / time.Duration(max(deliveries(moved), 1)) * time.Duration(q.now.Ready); wait >= ttl/4*3 {
-			lines = append(lines, "at this pace, messages wait for about as long as its TTL of "+exactAge(ttl)+" or longer, so some may expire. "+q.adviseOnExpiry())
+			lines = append(lines, "at this pace, messages wait for about as long as its TTL of "+timetext.Exact(ttl)+" or longer, so some may expire. "+q.adviseOnExpiry())
 		}
 	}
 	if _, deadLetters := inForce.DeadLetter(); moved.Redelivered > 0 && q.now.DeliveryLimit > 0 && !deadLetters {
@@ -129,7 +130,7 @@ func (q rabbitQueue) describeNearLimits() (lines []string) {
 }
 
 func (q rabbitQueue) adviseOnExpiry() string {
-	if q.bottleneck() != "" {
+	if q.now.IsSingleActive() && q.now.Consumers > q.now.Passing {
 		return "Make the handler faster, or raise the TTL"
 	}
 	return "Add consumers, or raise the TTL"

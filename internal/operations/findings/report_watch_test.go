@@ -13,27 +13,38 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
-// These make the readings of three kinds of broker. second is the time since the watch began.
+// These make the samples of three kinds of broker. second is the time since the watch began.
 
-func counts(waiting, inFlight int64) flow.Reading {
-	return flow.Reading{Waiting: waiting, InFlight: optional.Counted(inFlight)}
+var ackWait = flow.Setup{Timeout: 30 * time.Second, TimeoutName: "AckWait"}
+
+func counts(waiting, inFlight int64) flow.Sample {
+	return flow.Sample{Ready: optional.Counted(waiting), Unsettled: inFlight, Setup: ackWait}
 }
 
-func offsets(lag, committed int64) flow.Reading {
-	return flow.Reading{Waiting: lag, Progress: optional.Counted(committed)}
+func offsets(lag, committed int64) flow.Sample {
+	at := optional.Counted(committed)
+	return flow.Sample{
+		Ready: optional.Counted(lag), Consumers: optional.Counted(1), Finished: at, ReadyHasUnsettled: true,
+		Partitions: []flow.Partition{
+			{Name: "orders/0", Owner: "a", Backlog: lag / 2, Offset: at, Finished: optional.Counted(committed / 2)},
+			{Name: "orders/1", Owner: "b", Backlog: lag - lag/2, Offset: at, Finished: optional.Counted(committed - committed/2)},
+			{Name: "orders/2", Owner: "b", Offset: optional.Counted(0), Finished: optional.Counted(0)},
+		},
+	}
 }
 
-func acks(waiting, inFlight, acked, redeliveries int64) flow.Reading {
+func acks(waiting, inFlight, acked, redeliveries int64) flow.Sample {
 	r := counts(waiting, inFlight)
-	r.Progress, r.Requests, r.Redeliveries = optional.Counted(acked), optional.Counted(0), redeliveries
+	r.Mark, r.Finished, r.Repeats = optional.Counted(acked), optional.Counted(acked+redeliveries), redeliveries
+	r.Consumers, r.Clients = optional.Counted(min(inFlight, 1)), flow.Clients{Requests: optional.Counted(0), Unlisted: true}
 	return r
 }
 
-func watchOf(at func(second int64) flow.Reading) (w flow.Watch) {
+func watchOf(at func(second int64) flow.Sample) (w flow.Watch) {
 	for second := range int64(11) {
 		r := at(second)
-		r.At = time.Unix(second, 0)
-		w.Readings = append(w.Readings, r)
+		r.TakenAt = time.Unix(1_800_000_000+second, 0)
+		w.Samples = append(w.Samples, r)
 	}
 	return w
 }
@@ -48,24 +59,22 @@ func watched(w flow.Watch, change func(*broker.SourceSurvey)) QueueReport {
 }
 
 func TestWatch_says_each_symptom_in_words(t *testing.T) {
-	for want, at := range map[string]func(int64) flow.Reading{
-		"no consumer seems to be receiving":     func(int64) flow.Reading { return counts(20, 0) },
-		"no consumer asks for one":              func(int64) flow.Reading { return acks(20, 0, 7, 0) },
-		"all messages are in flight, and none":  func(int64) flow.Reading { return counts(0, 8) },
-		"in flight, and none was finished":      func(s int64) flow.Reading { return acks(20+s, 8, 7, 0) },
-		"the same messages seem to come again":  func(s int64) flow.Reading { return counts(s%2*3, 3-s%2*3) },
-		"so the consumer rejects them":          func(s int64) flow.Reading { return acks(0, 1, s, 50*s) },
-		"take longer than the ack wait of 30s":  func(s int64) flow.Reading { return acks(90-s, 8, s, s/3) },
-		"Nothing was acknowledged in that time": func(s int64) flow.Reading { return acks(0, 8, 0, s/9*8) },
-		"offset did not move":                   func(s int64) flow.Reading { return offsets(5+s, 40) },
-		"its backlog went from 50 to 90":        func(s int64) flow.Reading { return offsets(50+4*s, s) },
-		"it grows faster than it drains":        func(s int64) flow.Reading { return counts(50+4*s-s%2*5, 2) },
-		"would take about 1h":                   func(s int64) flow.Reading { return offsets(3610-s, s) },
-		"may be delivered twice":                func(s int64) flow.Reading { return counts(0, 100-s) },
-		"the sender or the queue has set a delay": func(int64) flow.Reading {
-			return flow.Reading{Delayed: 4, InFlight: optional.Counted(0)}
-		},
-		"interest retention": func(int64) flow.Reading { return flow.Reading{Warnings: []string{"interest retention"}} },
+	for want, at := range map[string]func(int64) flow.Sample{
+		"no consumer seems to be receiving":     func(int64) flow.Sample { return counts(20, 0) },
+		"nobody consumes the queue":             func(int64) flow.Sample { return acks(20, 0, 7, 0) },
+		"8 messages has not shrunk":             func(int64) flow.Sample { return counts(0, 8) },
+		"nothing has been finished for 10 s":    func(s int64) flow.Sample { return acks(20+s, 8, 7, 0) },
+		"The same messages come again":          func(s int64) flow.Sample { return counts(s%2*3, 3-s%2*3) },
+		"why it rejects them":                   func(s int64) flow.Sample { return acks(0, 1, s, 50*s) },
+		"raise its AckWait of 30s":              func(s int64) flow.Sample { return acks(90-s, 8, s, s/3) },
+		"takes longer than its AckWait of 30s":  func(s int64) flow.Sample { return acks(0, 8, 0, s/9*8) },
+		"stays at offset 40":                    func(s int64) flow.Sample { return offsets(5+s, 40) },
+		"90 messages, 40 more than 10s ago":     func(s int64) flow.Sample { return offsets(50+4*s, s) },
+		"faster than its consumers finish them": func(s int64) flow.Sample { return counts(50+4*s-s%2*5, 2) },
+		"would take about 1h":                   func(s int64) flow.Sample { return offsets(3610-s, s) },
+		"may be delivered twice":                func(s int64) flow.Sample { return counts(0, 100-s) },
+		"that the sender or the queue delays":   func(int64) flow.Sample { return flow.Sample{Ready: optional.Counted(0), Scheduled: 4} },
+		"3 messages that will be tried again":   func(int64) flow.Sample { return flow.Sample{Ready: optional.Counted(0), DelayedOrHeld: 3} },
 	} {
 		report := watched(watchOf(at), nil)
 		wantLines(t, report.Lagging, want)
@@ -76,18 +85,14 @@ func TestWatch_says_each_symptom_in_words(t *testing.T) {
 }
 
 func TestWatch_has_no_such_words_for_a_healthy_queue(t *testing.T) {
-	for name, at := range map[string]func(int64) flow.Reading{
-		"idle":                     func(int64) flow.Reading { return counts(0, 0) },
-		"busy":                     func(s int64) flow.Reading { return counts(s%3, 4+s%2) },
-		"draining":                 func(s int64) flow.Reading { return counts(900-50*s, 10) },
-		"too fast to be in flight": func(s int64) flow.Reading { return counts(900-50*s, 0) },
-		"steady":                   func(s int64) flow.Reading { return acks(3, 1, s, 0) },
-		"a burst":                  func(s int64) flow.Reading { return acks(min(s/4, 1)*(200-10*s), 1, s, 0) },
-		"commits every 5 seconds":  func(s int64) flow.Reading { return offsets(10+(s+1)%5*100, (s+1)/5) },
-		"a passing warning":        func(s int64) flow.Reading { return flow.Reading{Warnings: []string{"rebalancing"}[:s/10]} },
-		"a cause without a symptom": func(int64) flow.Reading {
-			return flow.Reading{Causes: []string{"a rate limit"}}
-		},
+	for name, at := range map[string]func(int64) flow.Sample{
+		"idle":                     func(int64) flow.Sample { return counts(0, 0) },
+		"busy":                     func(s int64) flow.Sample { return counts(s%3, 4+s%2) },
+		"draining":                 func(s int64) flow.Sample { return counts(900-50*s, 10) },
+		"too fast to be in flight": func(s int64) flow.Sample { return counts(900-50*s, 0) },
+		"steady":                   func(s int64) flow.Sample { return acks(3, 1, s, 0) },
+		"a burst":                  func(s int64) flow.Sample { return acks(min(s/4, 1)*(200-10*s), 1, s, 0) },
+		"commits every 5 seconds":  func(s int64) flow.Sample { return offsets(10+(s+1)%5*100, (s+1)/5*500) },
 	} {
 		if report := watched(watchOf(at), nil); len(report.Lagging) > 0 || !strings.Contains(report.AllClear(), "backlog") {
 			t.Errorf("%s: %+v", name, report)
@@ -95,25 +100,41 @@ func TestWatch_has_no_such_words_for_a_healthy_queue(t *testing.T) {
 	}
 }
 
+func TestSettings_that_warn_rule_out_an_all_clear_and_causes_only_explain(t *testing.T) {
+	reportOf := func(sample flow.Sample, settings flow.Settings) QueueReport {
+		facts := &doctor.Facts{Broker: &doctor.BrokerFacts{
+			Survey:  broker.Survey{Sources: []broker.SourceSurvey{{Queue: "orders", Consumers: -1}}},
+			Watches: map[string]flow.Watch{"orders": watchOf(func(int64) flow.Sample { return sample })}, Settings: map[string]flow.Settings{"orders": settings},
+		}}
+		return ForQueue(facts, doctor.Examine(facts), "", "orders")
+	}
+	cause := flow.Settings{Causes: []string{"a rate limit"}}
+	wantLines(t, reportOf(counts(9, 1), cause).Lagging, "a rate limit")
+	if report := reportOf(counts(0, 0), cause); report.AllClear() == "" {
+		t.Errorf("a cause without a problem: %+v", report)
+	}
+	if report := reportOf(counts(0, 0), flow.Settings{Warnings: []string{"interest retention"}}); report.AllClear() != "" {
+		t.Errorf("a warning: %+v", report)
+	}
+}
+
 func TestWatch_says_that_it_could_not_look(t *testing.T) {
 	for want, w := range map[string]flow.Watch{
 		"denied":            {Err: errors.New("denied")},
-		"it has no counts":  {Readings: []flow.Reading{{Uncounted: "it has no counts"}}},
-		"no time":           {Readings: []flow.Reading{counts(20, 0)}},
-		"stopped answering": {Readings: []flow.Reading{counts(20, 0)}, Err: errors.New("timeout")},
+		"stopped answering": {Samples: []flow.Sample{counts(20, 0)}, Err: errors.New("timeout")},
 	} {
 		report := watched(w, nil)
-		wantLines(t, report.NotChecked, whetherItMoves, want)
-		if report.AllClear() != "" || len(report.Lagging) > 0 {
+		wantLines(t, report.NotChecked, doctor.WhetherItMoves, want)
+		if report.AllClear() != "" {
 			t.Errorf("%s: %+v", want, report)
 		}
 	}
 }
 
 func TestForQueue_gives_no_all_clear_near_a_limit_or_with_a_setting_that_deletes(t *testing.T) {
-	idle := watchOf(func(int64) flow.Reading { return counts(0, 0) })
-	draining := watchOf(func(s int64) flow.Reading { return acks(100-s, 1, s, 0) })
-	expiring := watchOf(func(s int64) flow.Reading { return counts(60-s%2, 0) })
+	idle := watchOf(func(int64) flow.Sample { return counts(0, 0) })
+	draining := watchOf(func(s int64) flow.Sample { return acks(100-s, 1, s, 0) })
+	expiring := watchOf(func(s int64) flow.Sample { return counts(60-s%2, 0) })
 	withBacklog := func(arguments management.Arguments, change func(*management.Queue)) QueueReport {
 		r := newRabbit()
 		r.each(func(s *management.Snapshot) {
@@ -130,7 +151,7 @@ func TestForQueue_gives_no_all_clear_near_a_limit_or_with_a_setting_that_deletes
 		"after 31d without a consumer": watched(idle, func(s *broker.SourceSurvey) { s.Expires = 31 * 24 * time.Hour }),
 		"near that limit":              watched(draining, func(s *broker.SourceSurvey) { s.Unsettled, s.UnsettledLimit = 95, 100 }),
 		"so some may expire first":     watched(draining, func(s *broker.SourceSurvey) { s.Retention = time.Minute }),
-		"these will soon be lost":      watched(expiring, func(s *broker.SourceSurvey) { s.Retention = time.Minute }),
+		"has waited for 1m, so":        watched(expiring, func(s *broker.SourceSurvey) { s.Retention = time.Minute }),
 		"with 16 of 20 messages":       withBacklog(management.Arguments{"x-max-length": 20.0}, unchanged),
 		"its TTL of 10s":               withBacklog(management.Arguments{"x-message-ttl": 10000.0}, unchanged),
 		"it drains slowly":             withBacklog(nil, func(q *management.Queue) { q.Ready, q.Messages = 9000, 9000 }),
@@ -148,7 +169,7 @@ func TestForQueue_gives_no_all_clear_near_a_limit_or_with_a_setting_that_deletes
 }
 
 func TestForQueue_advises_first_on_saving_what_a_loss_has_left(t *testing.T) {
-	standing := watchOf(func(int64) flow.Reading { return offsets(340, 800) })
+	standing := watchOf(func(int64) flow.Sample { return offsets(340, 800) })
 	report := watched(standing, func(s *broker.SourceSurvey) {
 		s.Risks, s.ResetSteps = []string{"offsets 45 to 799 were deleted"}, []string{"Stop its consumers.", "Reset the group."}
 	})

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -37,7 +37,7 @@ type Queue struct {
 	HidesInPlace bool
 
 	// Totals are the broker's counters, or nil if it gives none. They were read TotalsAge ago.
-	Totals    *optional.Totals
+	Totals    *flow.Sample
 	TotalsAge time.Duration
 
 	Trouble Trouble       // why Ready is unknown; empty if the broker was not asked

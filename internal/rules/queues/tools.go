@@ -14,19 +14,14 @@ import (
 type Tools struct {
 	// For counting.
 
-	// Totals returns what the broker has counted of a source's consumers, even if they do not use Holdfast.
-	Totals func(ctx context.Context, queue string) (optional.Totals, error)
-
-	// ReadFlow takes one reading of a queue for holdfast queue NAME. It is cheap, and receives and writes no message.
-	ReadFlow func(ctx context.Context, queue string) (flow.Reading, error)
+	// Sample returns the broker's numbers for a source, even if its consumers do not use Holdfast. It is cheap, and
+	// receives and writes no message. ReadSettings returns how the source is set up.
+	Sample       func(ctx context.Context, queue string) (flow.Sample, error)
+	ReadSettings func(ctx context.Context, queue string) (flow.Settings, error)
 
 	// QueuesNamed is for a broker on which a name may stand for more queues than package resolve finds. It returns the
 	// names to show in its place, with the name itself first if that is one of them. Without any, the name is all.
 	QueuesNamed func(ctx context.Context, name string) ([]string, error)
-
-	// QuickSurvey is [broker.Surveyor.Survey] for a driver whose full report watches a queue for some seconds. It does
-	// not watch.
-	QuickSurvey func(ctx context.Context, queues []string) (broker.Survey, error)
 
 	// ReadParkedAge is for a broker that shows the age of a message only by delivering it. It reads the parked queue of
 	// a source, and returns how much of its retention the oldest message has used up. It returns 0 if it finds none, and

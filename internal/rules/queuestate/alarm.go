@@ -77,15 +77,18 @@ func (q *Queue) recordJudgement(now time.Time) {
 	case t.NeverConsumed:
 		// The queue may be abandoned, and raises no alarm. But ExcusedAt stays, so the whole wait counts if the queue
 		// turns out to have a service.
-	case isPausedOrSilenced:
+	case j.silence.covers(f):
 		t.ExcusedAt = now
 		t.Alarm.end(now)
+	case f.state == Paused: // a pause mends nothing, so an alarm goes on afterwards
+		t.ExcusedAt = now
+		t.Alarm.ShortWaitsSince = time.Time{}
 	case f.due:
 		t.Alarm.raise(f, j.status.Backlog, j.limit, now)
 	case t.Alarm.isOn():
 		j.recovery.follow(f)
 	}
-	if j.finalFinding().state.Well() {
+	if final := j.finalFinding(); final.state.Well() || final.isCalm {
 		t.WellAt = now
 	}
 	if t.Alarm.isOn() {

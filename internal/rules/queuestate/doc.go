@@ -3,7 +3,8 @@
 // show its results.
 //
 // Start with [Queue.Observe], which adds a poll of the broker to a queue's record, and [Queue.Judge], which reads the
-// state from that record. The package uses these words:
+// state from that record. Nothing else in Holdfast judges whether a queue moves: the doctor and holdfast queue call
+// [Watched.Diagnose]. The package uses these words:
 //
 //	serve     the monitoring server, "holdfast serve", which polls the brokers; several may share one failure store
 //	replica   a consumer that sends reports to serve

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
@@ -54,7 +55,7 @@ func TestAQueueWhoseRecordsWereDeletedHasNotCaughtUp(t *testing.T) {
 func TestReplayedMessagesDoNotPassForRetriesUntilTheNextLook(t *testing.T) {
 	s := &site{}
 	q := Queue{Track: Track{AnsweredAt: s.now(), AskedAt: s.now(), Held: 48}}
-	q.Track.Baseline = &baseline{Totals: optional.Totals{Finished: optional.Counted(0), DelayedOrHeld: 50}}
+	q.Track.Baseline = &baseline{Sample: flow.Sample{Finished: optional.Counted(0), DelayedOrHeld: 50}}
 	q.GlanceBeside(incident.Queue{Consumers: 1}, s.now())
 	if status, _ := q.Judge(nil, s.now()); status.AllRetrying() != 2 {
 		t.Errorf("%d are retrying", status.AllRetrying())

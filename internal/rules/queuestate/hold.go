@@ -57,6 +57,7 @@ type holdRules struct {
 	now     time.Time
 	fresh   bool // the broker's last answer is recent enough to judge by
 
+	keysAdvice           func() string // for messages that block their keys
 	maxCountAge          time.Duration // how long the last count may stand in for a missing one
 	mayBeOrdinaryRetries bool          // see [Track.HeldIsGuess]
 }
@@ -175,7 +176,7 @@ func (r *holdRules) holdInPlaceOf(f finding) finding {
 
 // unknownIfHoldIsUncounted keeps a queue from being called well while a hold that was due cannot be counted.
 func (r *holdRules) unknownIfHoldIsUncounted(f finding) finding {
-	if h := r.hold; h.Due && h.Count > 0 && f.state.Well() {
+	if h := r.hold; h.Due && h.Count > 0 && (f.state.Well() || f.isCalm) {
 		return finding{state: Unknown, since: h.CountedAt, reason: "It had held messages, and serve cannot count them now"}
 	}
 	return f
@@ -187,11 +188,14 @@ func (r *holdRules) holdFinding(due bool) finding {
 	if n := r.status.BehindKey; n > 0 {
 		reason += ", with " + textfmt.Amount(n, "message") + " behind a blocked key"
 	}
-	return finding{state: Failing, kind: incident.Held, since: r.hold.Since, reason: reason, advice: r.advice(), due: due}
+	return finding{state: Failing, kind: incident.Held, problem: Failures, since: r.hold.Since, reason: reason, advice: r.advice(), due: due}
 }
 
 // advice suggests a replay if some held messages have certainly failed. Otherwise it is empty.
 func (r *holdRules) advice() string {
+	if r.status.BehindKey > 0 {
+		return r.keysAdvice()
+	}
 	if r.status.HeldAfterLastAttempt() > 0 && !r.status.FailedParts.InHold.FailedAtMost { // not just an upper bound
 		return incident.ReplayAdvice
 	}

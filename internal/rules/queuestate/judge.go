@@ -19,6 +19,20 @@ type finding struct {
 	lingers  bool   // its cause has gone, and it is only due because the queue has not caught up
 	reminder string // an opaque value; each new one announces the incident again
 
+	// These are for a [Diagnosis], which explains them.
+	problem   Problem
+	certainty Certainty
+	grows     bool
+	evidence  []string
+	steps     []string
+	alike     string
+
+	isHarmlessAlike bool     // alike is so usual that time makes the problem no surer
+	suspected       *finding // what the samples of a queue that is well suggest besides
+
+	// isCalm marks an unknown state for which the numbers are there, and show neither a success nor a problem.
+	isCalm bool
+
 	byKeys      bool // the messages of some keys have stopped the others
 	mayBeNormal bool // nothing but a wait is known to be wrong
 
@@ -79,10 +93,15 @@ func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 		hasPartitions:          len(t.Waits.Partitions) > 0,
 		countsAcknowledgements: t.countsAcknowledgements(),
 		onlyFailuresShow:       onlyFailuresShow,
+		rules:                  j.rules,
 	}
 	j.hold = &holdRules{
 		hold: &t.Hold, alarm: &t.Alarm, status: status, timer: timer, silence: j.silence, now: now, fresh: j.fresh,
 		maxCountAge: t.maxCountAge(), mayBeOrdinaryRetries: t.HeldIsGuess,
+		keysAdvice: func() string {
+			advice, _ := j.rules.adviseOnKeys()
+			return advice
+		},
 	}
 	j.wave = &waveRules{
 		history: &t.DeadLetterHistory, status: status, hold: j.hold, silence: j.silence, now: now,

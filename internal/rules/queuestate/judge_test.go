@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
@@ -209,7 +209,7 @@ func TestKeepingAQueueAliveDoesNotEndItsPause(t *testing.T) {
 func TestAcknowledgementsThatAreCountedLateAreNoRejections(t *testing.T) {
 	eachSeed(t, func(s *site) {
 		s.run(900, func(s *site) {
-			s.totals = optional.Totals{Delivered: s.second, Unsettled: s.second % 60}
+			s.totals = flow.Sample{Delivered: s.second, Unsettled: s.second % 60}
 			s.finished = max(s.second-10, 0) / 60 * 60
 			if s.status.FailedPerMinute > 0 {
 				t.Fatalf("after %d s: %+v", s.second, s.status)
@@ -223,7 +223,7 @@ func TestTheTurnsOfOneHeldMessageAreAnnouncedOnce(t *testing.T) {
 		s.held = 1
 		s.run(3600, func(s *site) {
 			turns := s.second / 60
-			s.totals = optional.Totals{Delivered: turns, Copies: turns, DelayedOrHeld: 1}
+			s.totals = flow.Sample{Delivered: turns, Copies: turns, DelayedOrHeld: 1}
 			s.finished = turns
 		})
 		if !slices.Equal(s.announced, []string{"held"}) {
@@ -257,7 +257,7 @@ func TestAGuessedHoldIsAnnouncedIfItsFailuresNeverAlarm(t *testing.T) {
 		s.held = 3
 		s.heldIsGuess = true
 		s.run(200, func(s *site) {
-			s.totals = optional.Totals{Delivered: s.second, Copies: s.second, DelayedOrHeld: s.held}
+			s.totals = flow.Sample{Delivered: s.second, Copies: s.second, DelayedOrHeld: s.held}
 			s.finished = s.second
 		})
 		if s.status.State != Failing {

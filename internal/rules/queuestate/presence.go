@@ -51,8 +51,9 @@ func (q *Queue) notePresence(hadTraffic bool, now time.Time) {
 		t.UsedAt = now
 	}
 	inUse := t.UsedAt.Sub(t.UsedSince) >= minUse && now.Sub(t.UsedAt) < recentUse
-	hasStableName := queuerole.Family(q.Queue) == "" // it has no UUID or pod's suffix
-	t.Expected = inUse && !t.NeverConsumed && hasStableName
+	hasStableName := queuerole.Family(q.Queue) == ""                          // it has no UUID or pod's suffix
+	expiresWhenIdle := t.sample().Setup.Expires > 0 && !t.ConsumedAt.IsZero() // so it vanishes only when it has no traffic
+	t.Expected = (inUse || expiresWhenIdle) && !t.NeverConsumed && hasStableName
 }
 
 // classifyMissingQueue returns the Trouble to record for a poll, and updates Expected. A deleted queue is no incident,

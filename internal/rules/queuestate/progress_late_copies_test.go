@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -17,10 +18,10 @@ func TestFailuresGoOnIfTheirCopiesAreCountedALookLater(t *testing.T) {
 		"real successes": {[]look{{10, 450, 450}, {40, 600, 600}, {130, 750, 600}, {140, 900, 750}}, false},
 	} {
 		var p progress
-		last := &baseline{At: time.Unix(0, 0), Totals: optional.Totals{Finished: optional.Counted(0)}}
+		last := &baseline{At: time.Unix(0, 0), Sample: flow.Sample{Finished: optional.Counted(0)}}
 		for _, l := range c.looks {
-			totals := optional.Totals{Finished: optional.Counted(l.acknowledged), Delivered: l.acknowledged, Copies: l.copies}
-			next := &baseline{At: time.Unix(l.second, 0), Totals: totals}
+			totals := flow.Sample{Finished: optional.Counted(l.acknowledged), Delivered: l.acknowledged, Copies: l.copies}
+			next := &baseline{At: time.Unix(l.second, 0), Sample: totals}
 			p.addStep(last.stepTo(next))
 			last = next
 		}

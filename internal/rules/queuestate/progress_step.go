@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 )
 
 // This file estimates how many messages a queue's consumers have processed, and how many have failed.
@@ -45,7 +45,7 @@ const (
 
 // baseline is the broker's counters at one poll, and what that poll carries over to the next.
 type baseline struct {
-	optional.Totals
+	flow.Sample
 	At time.Time
 
 	// DeadLetters is the total of the queue's dead letters so far.
@@ -93,10 +93,24 @@ type step struct {
 	// Unexplained deliveries were not acknowledged, and have shown up nowhere.
 	Unexplained int64 `json:",omitempty"`
 
+	// Repeated counts redeliveries. Grown and Taken are the changes of the backlog, and of its unsettled part. Retrying
+	// is the most messages that waited for the broker's own retry at either end.
+	Repeated, Grown, Taken, Retrying int64 `json:",omitempty"`
+	HadUnsettled                     bool  `json:",omitempty"` // at either end
+
 	deadLetters int64 // the part of Failed that was dead-lettered
 	requeued    int64 // the part of Failed that was delivered again
 	abandoned   int64 // messages that the broker will not deliver again
 	extraCopies int64 // copies beyond the deliveries that ended in this step
+}
+
+// noteInFlight adds what two baselines, which may be nil, say of the messages that consumers have.
+func (s *step) noteInFlight(last, next *baseline) {
+	if last != nil && next != nil {
+		s.Taken = next.Unsettled - last.Unsettled
+		s.HadUnsettled = next.Unsettled+last.Unsettled > 0
+		s.Retrying = max(last.Retrying, next.Retrying)
+	}
 }
 
 // growth returns by how much to exceeds from, or 0 if it does not.
@@ -123,6 +137,9 @@ func (b *baseline) stepTo(next *baseline) step {
 
 	// This is negative if failures and their acknowledgements were counted at different polls.
 	succeeded := ended - failed - b.Owed
+	if b.Mark.Known() && b.Mark == next.Mark { // nothing was acknowledged, whatever the estimate says
+		succeeded = min(succeeded, 0)
+	}
 
 	newlyUnsettled := growth(b.Unsettled, next.Unsettled)
 	explainedRejections := failedRejections + next.Retrying + newlyUnsettled
@@ -142,6 +159,7 @@ func (b *baseline) stepTo(next *baseline) step {
 		Took:        next.At.Sub(b.At),
 		Done:        max(succeeded, 0),
 		Failed:      failed,
+		Repeated:    seen.redelivered + min(growth(b.Repeats, next.Repeats), seen.acknowledged),
 		Unexplained: max(seen.rejected-explainedRejections, 0),
 		deadLetters: min(seen.deadLetters, failed),
 		requeued:    min(seen.redelivered, seen.rejected),
@@ -164,7 +182,12 @@ func (b *baseline) intervalTo(next *baseline) interval {
 		deadLetters:    newDeadLetters + b.EarlyDeadLetters,
 	}
 
-	if next.FirstAttempts {
+	if back := next.Back.Finished.Since(b.Back.Finished).Or(0); next.Back.AreRetries {
+		// All that has come to the back consumer, or waits to do so, has failed.
+		seen.acknowledged += back
+		seen.copies = max(back+next.Back.Unfinished-b.Back.Unfinished+next.DelayedOrHeld-b.DelayedOrHeld, 0)
+		seen.copies = min(seen.copies, seen.acknowledged)
+	} else if next.FirstAttempts {
 		seen.acknowledged += b.backAcknowledgementsTo(next, seen)
 	}
 

@@ -3,6 +3,7 @@ package queuestate
 import (
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -25,14 +26,14 @@ func TestStep_tells_work_from_retries_on_a_shared_consumer(t *testing.T) {
 		"retries that become due with no consumer": {waitedBefore: 50},
 	} {
 		t.Run(name, func(t *testing.T) {
-			totals := func(source, back, waiting int64) optional.Totals {
-				return optional.Totals{
+			totals := func(source, back, waiting int64) flow.Sample {
+				return flow.Sample{
 					Finished: optional.Counted(source), DelayedOrHeld: waiting, FirstAttempts: true,
-					Back: optional.BackTotals{Finished: optional.Counted(back), FailedAfter: func(uint64) int64 { return c.failedAgain }},
+					Back: flow.BackTotals{Finished: optional.Counted(back), FailedAfter: func(uint64) int64 { return c.failedAgain }},
 				}
 			}
-			last := baseline{Totals: totals(0, 0, c.waitedBefore)}
-			got := last.stepTo(&baseline{Totals: totals(c.source, c.back, c.waitingNow), DeadLetters: c.deadLetters})
+			last := baseline{Sample: totals(0, 0, c.waitedBefore)}
+			got := last.stepTo(&baseline{Sample: totals(c.source, c.back, c.waitingNow), DeadLetters: c.deadLetters})
 			if got.Done != c.done || got.Failed != c.failed {
 				t.Errorf("%d done and %d failed, want %d and %d", got.Done, got.Failed, c.done, c.failed)
 			}

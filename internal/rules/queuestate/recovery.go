@@ -13,6 +13,7 @@ const newNormalAfter = 15 * time.Minute
 // caught up, and its messages must not just have vanished unprocessed.
 type recoveryRules struct {
 	alarm   *alarm
+	rules   *stateRules
 	status  *Status
 	silence silence
 	now     time.Time
@@ -50,10 +51,18 @@ func (r *recoveryRules) hasCaughtUp(f finding) bool {
 // hasShortWaits reports whether the wait is short enough to end the alarm, and can be trusted: the queue is not
 // failing, and its messages have not just vanished.
 func (r *recoveryRules) hasShortWaits(f finding) bool {
-	if r.lacksNumbers(f) || f.state == Failing || r.messagesHaveVanished() {
+	if r.lacksNumbers(f) || f.state == Failing || r.messagesHaveVanished() || r.lacksSuccess() {
 		return false
 	}
 	return r.status.Wait() <= r.limit/2 || r.isWithinRaisedLimit()
+}
+
+// lacksSuccess reports whether work still waits, and none has succeeded since the alarm's cause was last seen. A wait
+// also ends when its messages fail, and go into their backoff.
+func (r *recoveryRules) lacksSuccess() bool {
+	workWaits := r.status.Backlog+r.rules.track.putOff().all() > 0
+	noSuccess := r.rules.seesSuccesses() && r.status.LastSuccess.Before(r.alarm.DueAt.Add(-settleTime))
+	return workWaits && noSuccess && !r.limitRoseSinceAlarm()
 }
 
 func (r *recoveryRules) lacksNumbers(f finding) bool { return f.state == Unknown && !r.fresh }
@@ -147,8 +156,19 @@ func (r *recoveryRules) catchingUp() finding {
 		return f
 	}
 	s := r.status
-	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: r.alarm.Since, advice: "Wait until it has caught up", hasFigures: true}
+	if r.lacksSuccess() {
+		f := finding{state: Stuck, kind: incident.Stuck, problem: Waiting, since: r.alarm.Since}
+		f.reason = "It has " + r.rules.describeWaitingWork() + ". None has succeeded since the alarm"
+		if r.rules.track.putOff().behindKey > 0 {
+			f.advice, f.steps = r.rules.adviseOnKeys()
+		}
+		return f
+	}
+	f := finding{state: FallingBehind, kind: incident.FallingBehind, problem: Slow, since: r.alarm.Since, advice: "Wait until it has caught up", hasFigures: true}
 	switch {
+	case !r.rules.hasRecentSuccess():
+		f.reason = "It still has " + r.status.backlogText() + r.status.oldestWaitSentence()
+		f.advice = "Check that its consumers work again"
 	case s.Backlog > r.alarm.Backlog && s.EmptyInSeconds == 0:
 		f.reason = "Its backlog has grown to " + r.status.backlogText() + " since the alarm" + r.status.oldestWaitSentence()
 		f.remark = "Its backlog has grown since the alarm"

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
@@ -47,7 +48,7 @@ type stateRules struct {
 func (r *stateRules) firstThatApplies() (f finding) {
 	for _, rule := range []func() finding{
 		r.queueIsMissing, r.paused, r.braked, r.blockedByKeys, r.reportedByReplicas, r.heldInPlace, r.withoutNumbers,
-		r.withoutConsumer, r.requeued, r.failing, r.delayed, r.fallback,
+		r.withoutConsumer, r.requeued, r.nothingSucceeds, r.failing, r.delayed, r.fallback,
 	} {
 		f = rule()
 		if f.state != "" {
@@ -63,11 +64,16 @@ func (r *stateRules) queueIsMissing() finding {
 	if r.fresh || t.Trouble != incident.Missing || t.AnsweredAt.IsZero() {
 		return finding{}
 	}
-	return finding{
-		state: NoConsumer, kind: incident.Stalled, since: t.AnsweredAt, due: t.Alarm.isOn() || lasted(t.AnsweredAt, outageDelay, r.now),
+	f := finding{
+		state: NoConsumer, kind: incident.Stalled, problem: Unconsumed, since: t.AnsweredAt, due: t.Alarm.isOn() || lasted(t.AnsweredAt, outageDelay, r.now),
 		reason: "Its broker no longer has the queue, or the queue's node is down. What is sent to it may be lost",
 		advice: "Check the service that declares it. If it was deleted on purpose, stop watching it",
 	}
+	if expires := t.sample().Setup.Expires; expires > 0 {
+		f.reason = "Its broker no longer has this consumer, and deletes it after " + timetext.Exact(expires) + " without a client. Nobody gets its stream's messages for it"
+		f.advice = "Restart its service, or create the consumer again, without an InactiveThreshold. If it was deleted on purpose, stop watching it"
+	}
+	return f
 }
 
 var troubleTexts = map[incident.Trouble]string{
@@ -102,6 +108,8 @@ func (r *stateRules) byReportsAlone() finding {
 		return finding{state: Flowing, reason: "Its consumers finish messages. Its broker does not tell the backlog"}
 	case slices.ContainsFunc(r.reporting, func(one Replica) bool { return one.Active }):
 		return finding{state: Unknown, reason: "Its consumers have messages, and have finished none for a minute"}
+	case r.status.Held > 0:
+		return finding{state: Unknown, isCalm: true, reason: "It has " + r.describeWaitingWork() + ". " + r.describeLastSuccess()}
 	}
 	return finding{state: Idle, reason: "Its consumers get no messages"}
 }
@@ -117,66 +125,45 @@ func (r *stateRules) failing() finding {
 		return finding{}
 	}
 	reason := "Most attempts fail: " + textfmt.Number(run.Failed) + " so far"
-	return finding{state: Failing, kind: incident.Failing, since: run.Since, reason: reason, hasFigures: true, due: run.hasLasted() || r.timer.isLate()}
+	f := finding{state: Failing, kind: incident.Failing, problem: Failures, since: run.Since, reason: reason, hasFigures: true}
+	f.due = run.hasLasted() || r.timer.isLate()
+	f.advice = incident.Incident{Kind: incident.Failing}.Remedy()
+	if r.track.putOff().behindKey > 0 && !r.hasRecentSuccess() {
+		f.problem = BlockedKeys
+		f.advice, f.steps = r.adviseOnKeys()
+	}
+	return f
 }
 
-// fallback is the last rule, and always returns a state. That is usually flowing or idle, but may be unknown, or
-// failing without being due. The first case that holds gives the reason.
-func (r *stateRules) fallback() finding {
-	s := r.status
-	switch {
-	case r.track.KeepsDeadLetters && r.track.DeadLetterHistory.allMayHaveLiveWork(r.track.DeadLetterQueues()):
-		return finding{state: Idle, reason: "It has " + textfmt.Amount(s.DeadLetters, "message") + ", and its name suggests failures"}
-	case r.track.KeepsDeadLetters:
-		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
-	case s.DonePerMinute > 0 && s.Acknowledged:
-		return finding{state: Flowing, reason: "Its consumers acknowledge messages" + r.rejectionsClause()}
-	case s.DonePerMinute > 0:
-		return finding{state: Flowing, reason: "Its consumers finish messages"}
-	case s.FailedPerMinute >= minFailures:
-		return finding{state: Failing, kind: incident.Failing, reason: "Every attempt of the last minute has failed"}
-	case r.onlyFailuresShow:
-		return finding{state: Unknown, reason: onlyFailuresText}
-	case s.Backlog > 0:
-		return r.fallbackWithBacklog()
+// nothingSucceeds is the rule for a service that puts all its work off, for a retry or behind a key. It applies only once
+// that is due.
+func (r *stateRules) nothingSucceeds() finding {
+	u, p := &r.track.Unsuccessful, r.track.putOff()
+	hasStalled := u.blocksManyKeys(p) && lasted(u.GrewSince, r.timer.limit, r.now)
+	isDue := r.seesSuccesses() && !r.hasRecentSuccess() && (u.keepsComing(p) || hasStalled)
+	if !isDue || p.behindKey == 0 && r.track.Progress.Run.hasLasted() { // the rule for failures counts the attempts
+		return finding{}
 	}
-	return r.fallbackWithoutBacklog()
+	f := finding{state: Failing, kind: incident.Failing, problem: Failures, since: u.GrewSince, due: true}
+	f.reason = "It has " + r.describeWaitingWork() + ". " + r.describeLastSuccess()
+	f.advice = incident.Incident{Kind: incident.Failing}.Remedy()
+	if p.behindKey > 0 {
+		f.problem = BlockedKeys
+		f.advice, f.steps = r.adviseOnKeys()
+	}
+	return f
 }
 
-func (r *stateRules) fallbackWithoutBacklog() finding {
-	s := r.status
-	switch {
-	case s.BehindKey > 0:
-		return finding{state: Idle, reason: "It has only messages that will be tried again, and later ones of their keys"}
-	case s.Retrying > 0 || s.Held > 0:
-		return finding{state: Idle, reason: "It has only messages that will be tried again"}
-	case s.Consumers == 0:
-		return finding{state: Idle, reason: "It is empty, and has no consumer"}
-	case !r.track.countsAcknowledgements() && len(r.reporting) == 0:
-		return finding{state: Idle, reason: "It has no backlog. Nothing says whether its messages succeed"}
+// sumOfSteps adds up the recent steps. Its Retrying is their highest.
+func (r *stateRules) sumOfSteps() (sum step) {
+	for _, s := range r.track.Progress.Steps {
+		sum.Took += s.Took
+		sum.Done += s.Done
+		sum.Unexplained += s.Unexplained
+		sum.Repeated += s.Repeated
+		sum.Grown += s.Grown
+		sum.Taken += s.Taken
+		sum.Retrying = max(sum.Retrying, s.Retrying)
 	}
-	return finding{state: Idle, reason: "It is empty"}
-}
-
-// rejectionsClause describes deliveries that were not acknowledged and have shown up nowhere. It only adds to the
-// reason and raises no alarm, because a service may reject unwanted messages on purpose.
-func (r *stateRules) rejectionsClause() string {
-	p := &r.track.Progress
-	if !p.rejectsSteadily() {
-		return ""
-	}
-	n := p.perMinute(func(s step) int64 { return s.Unexplained })
-	return ", but seem to reject about " + textfmt.Number(n) + " a minute. Those are deleted, or go where serve cannot count them"
-}
-
-// fallbackWithBacklog is the part of [stateRules.fallback] for a queue that has a backlog, and no known success in the
-// last minute.
-func (r *stateRules) fallbackWithBacklog() finding {
-	switch s := r.status; {
-	case !s.LastSuccess.IsZero():
-		return finding{state: Flowing, reason: "A message was last " + s.DoneLabel() + " " + formatWait(r.now.Sub(s.LastSuccess)) + " ago"}
-	case r.track.Waits.Queue.MovedAt > 0 && r.timer.isCurrent:
-		return finding{state: Flowing, reason: "Messages leave the queue. Nothing says whether they succeed"}
-	}
-	return finding{state: Unknown, reason: "It has " + r.status.backlogText() + ", and none has been seen to leave yet"}
+	return sum
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
@@ -17,9 +18,12 @@ const fullLedgerDelay = time.Minute
 
 // blockedByKeys is the rule for a queue that the messages of some keys have stopped. It applies only once that is due.
 func (r *stateRules) blockedByKeys() finding {
-	f := cmp.Or(r.fullLedger(), r.fullReplicas())
+	f := r.fullLedger()
+	if f.reason == "" {
+		f = r.fullReplicas()
+	}
 	if f.reason != "" {
-		f.state, f.kind, f.due, f.byKeys = Stuck, incident.Stuck, true, true
+		f.state, f.kind, f.problem, f.certainty, f.due, f.byKeys = Stuck, incident.Stuck, BlockedKeys, Certain, true, true
 	}
 	return f
 }
@@ -27,8 +31,12 @@ func (r *stateRules) blockedByKeys() finding {
 func (r *stateRules) fullLedger() finding {
 	w := &r.track.Waits
 	var full []partition
+	delay := fullLedgerDelay
+	if r.track.isBrief {
+		delay = flow.WatchTime - time.Second // a full ledger shows in the commit, so a watch need only rule out a passing one
+	}
 	for _, p := range w.Partitions {
-		if lasted(p.FullSince, fullLedgerDelay, w.CountedAt) && p.wait(w.CountedAt) >= fullLedgerDelay {
+		if lasted(p.FullSince, delay, w.CountedAt) && p.wait(w.CountedAt) >= delay {
 			full = append(full, p)
 		}
 	}
@@ -39,11 +47,16 @@ func (r *stateRules) fullLedger() finding {
 	if len(full) > 1 {
 		where += " and " + textfmt.Count(len(full)-1, "other")
 	}
+	f := finding{since: full[0].FullSince, reason: "In " + where + ", blocked keys have filled the ledger, so other keys wait too"}
+	f.advice, f.steps = r.adviseOnKeys()
+	return f
+}
+
+// adviseOnKeys is for keys whose failed messages the commands can reach.
+func (r *stateRules) adviseOnKeys() (advice string, steps []string) {
 	queue := textfmt.ShellOperands(r.status.Queue)
-	return finding{
-		since: full[0].FullSince, reason: "In " + where + ", blocked keys have filled the ledger, so other keys wait too",
-		advice: "Fix what makes those keys fail, and run holdfast resume " + queue + ". Or release them with holdfast park " + queue + ". A restart does not help",
-	}
+	advice = "Fix what makes the blocked keys fail, and run holdfast resume " + queue + ". Or release them with holdfast park " + queue + ". More consumers do not help"
+	return advice, []string{"To see their errors:", "holdfast parked " + queue}
 }
 
 // fullReplicas waits for the max wait, because a long call of one key is normal for some services.
@@ -84,7 +97,7 @@ func (r *stateRules) heldInPlace() finding {
 		reason = "Its handler has postponed " + textfmt.Amount(postponed, "message")
 	}
 	return finding{
-		state: Failing, kind: incident.Failing, since: since, due: lasted(since, outageDelay, r.now), advice: inPlaceAdvice,
+		state: Failing, kind: incident.Failing, problem: BlockedKeys, since: since, due: lasted(since, outageDelay, r.now), advice: inPlaceAdvice,
 		reason: reason + r.inReplicasClause(holding) + ", and later ones with the same key wait",
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
@@ -108,7 +108,7 @@ func TestAReplicaThatIsBlockedByKeysExplainsALateQueue(t *testing.T) {
 		"it waits for a dependency": {"waiting", 0, []string{"failing"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &site{consumers: 1, totals: optional.Totals{Unsettled: 24}}
+			s := &site{consumers: 1, totals: flow.Sample{Unsettled: 24}}
 			s.run(300, func(s *site) {
 				s.ready += 2
 				s.finish(c.finishes)
@@ -126,12 +126,12 @@ func TestAReplicaThatIsBlockedByKeysExplainsALateQueue(t *testing.T) {
 
 func TestMessagesWithConsumersThatKeepAnOrderMayHaveFailed(t *testing.T) {
 	for name, c := range map[string]struct {
-		totals optional.Totals
+		totals flow.Sample
 		want   queues.FailedCount
 	}{
-		"some are with them": {optional.Totals{Unsettled: 3, KeepsOrder: true}, queues.CountFailed(incident.Unknown)},
-		"none is with them":  {optional.Totals{KeepsOrder: true}, queues.FailedCount{}},
-		"there is no order":  {optional.Totals{Unsettled: 3}, queues.FailedCount{}},
+		"some are with them": {flow.Sample{Unsettled: 3, KeepsOrder: true}, queues.CountFailed(incident.Unknown)},
+		"none is with them":  {flow.Sample{KeepsOrder: true}, queues.FailedCount{}},
+		"there is no order":  {flow.Sample{Unsettled: 3}, queues.FailedCount{}},
 	} {
 		s := &site{consumers: 1, totals: c.totals}
 		s.run(300, func(*site) {})
@@ -153,7 +153,7 @@ func TestReportsCountWhatIsHeldInPlace(t *testing.T) {
 		"postponed": {1, 0, queues.FailedCount{}, []string{"failing"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &site{consumers: 2, totals: optional.Totals{Unsettled: 3, KeepsOrder: true}} // RabbitMQ may count one replica twice
+			s := &site{consumers: 2, totals: flow.Sample{Unsettled: 3, KeepsOrder: true}} // RabbitMQ may count one replica twice
 			s.run(300, func(s *site) {
 				s.ready += 2
 				s.finish(2) // other keys flow

@@ -20,7 +20,7 @@ func (r *stateRules) braked() finding {
 	if some := r.reporting.matching(isBraked); len(some) > 0 {
 		reason = "The brake has paused the consumer" + r.inReplicasClause(some)
 	}
-	return finding{state: Failing, kind: incident.Braked, reason: reason, due: true}
+	return finding{state: Failing, kind: incident.Braked, problem: Failures, reason: reason, due: true}
 }
 
 func isBraked(r Replica) bool { return r.BrakedBy != "" }
@@ -50,7 +50,7 @@ func (r *stateRules) reportedByReplicas() finding {
 	}
 	since := sick.earliestConditionStart(r.now)
 	return finding{
-		state: Failing, kind: incident.Failing, since: since, reason: reason + r.inReplicasClause(sick), advice: r.adviceFor(sick),
+		state: Failing, kind: incident.Failing, problem: Failures, since: since, reason: reason + r.inReplicasClause(sick), advice: r.adviceFor(sick),
 		due: lasted(since, dueAfter, r.now) || r.timer.isLate(),
 	}
 }

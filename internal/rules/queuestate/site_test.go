@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -18,7 +19,7 @@ import (
 // site simulates a queue second by second, with a server that looks at it as it does on RabbitMQ.
 type site struct {
 	second, ready, consumers, deadLetters int64
-	totals, snapshot                      optional.Totals
+	totals, snapshot                      flow.Sample
 	held, finished                        int64
 	heldIsGuess                           bool
 	heldFailed                            *queues.FailedCount
@@ -87,7 +88,7 @@ func (s *site) run(seconds int64, act func(*site)) {
 	}
 }
 
-func (s *site) look(snapshot optional.Totals, age time.Duration) {
+func (s *site) look(snapshot flow.Sample, age time.Duration) {
 	seen := incident.Queue{Ready: s.ready, Consumers: s.consumers, Held: s.held, Totals: &snapshot, TotalsAge: age}
 	if s.partitions != nil {
 		seen = s.lookAtKafka()
@@ -155,10 +156,10 @@ func (s *site) steer(t *testing.T, c Change) {
 type partitionLog struct{ end, commit int64 }
 
 func (s *site) lookAtKafka() incident.Queue {
-	seen := incident.Queue{Consumers: s.consumers, Held: s.held, Totals: &optional.Totals{BehindKey: s.behindKey}}
+	seen := incident.Queue{Consumers: s.consumers, Held: s.held, Totals: &flow.Sample{BehindKey: s.behindKey}}
 	var finished int64
 	for i, log := range s.partitions {
-		p := optional.Partition{Name: "orders/" + strconv.Itoa(i), End: log.end, Backlog: log.end - max(log.commit, 0)}
+		p := flow.Partition{Name: "orders/" + strconv.Itoa(i), End: log.end, Backlog: log.end - max(log.commit, 0)}
 		if log.commit >= 0 {
 			p.Offset = optional.Counted(log.commit)
 			p.Finished = p.Offset

@@ -23,9 +23,9 @@ const (
 	NoConsumer    State = "no_consumer"
 	Paused        State = "paused"         // by an operator
 	FallingBehind State = "falling_behind" // messages are finished, but too late
-	Unknown       State = "unknown"
-	Flowing       State = "flowing"
-	Idle          State = "idle"
+	Unknown       State = "unknown"        // numbers are missing, or work waits and nothing shows yet whether it succeeds
+	Flowing       State = "flowing"        // messages succeed
+	Idle          State = "idle"           // nothing waits anywhere
 )
 
 // worstFirst orders lists of queues. Which state a queue gets is decided by [stateRules.firstThatApplies], whose order

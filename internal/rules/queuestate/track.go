@@ -3,6 +3,7 @@ package queuestate
 import (
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
@@ -78,14 +79,15 @@ type Track struct {
 	DeadLetterHistory deadLetterHistory `json:"Letters,omitzero"`
 	Abandoned         int64             `json:",omitempty"` // messages that the broker has given up on since WellAt
 
-	Progress   progress  // the recent successes and failures
-	MovedAfter time.Time `json:",omitzero"` // a delivery has last ended just after this poll, in success or failure
+	Progress     progress     // the recent successes and failures
+	Unsuccessful unsuccessful `json:",omitzero"`
+	MovedAfter   time.Time    `json:",omitzero"` // a delivery has last ended just after this poll, in success or failure
 
 	Waits     waits     `json:",omitzero"` // how long its messages have waited
 	Habit     habit     `json:",omitzero"` // which long waits are normal for it
 	Hold      hold      `json:",omitzero"` // since when it has had held messages
 	Alarm     alarm     `json:",omitzero"` // the current one, or else the last
-	WellAt    time.Time `json:",omitzero"` // the last poll at which the queue was flowing or idle
+	WellAt    time.Time `json:",omitzero"` // the last poll whose numbers showed no problem
 	ExcusedAt time.Time `json:",omitzero"` // when it was last paused or muted; the wait until then does not count
 
 	// These come from replicas, which are the consumers that send reports to serve.
@@ -102,6 +104,10 @@ type Track struct {
 	ShownCounts [2]int64 `json:",omitzero"` // the consumers and the held messages
 
 	Unwell bool `json:",omitempty"` // the queue may alarm, so serve should look up its Limits
+
+	// These are only for the record of a command's watch.
+	isBrief     bool
+	clientsLeft int
 }
 
 // Queue is all that is stored of one source queue, which is a queue that a service consumes.
@@ -145,3 +151,11 @@ func (t *Track) countsAcknowledgements() bool {
 // holdsOnlyDelayedTasks reports whether the queue's unacknowledged messages are taken for tasks that are not due yet.
 // It is false once the queue has run a task without a delay: if tasks begin to wait there, they may be retries.
 func (t *Track) holdsOnlyDelayedTasks() bool { return t.MayHoldDelayedTasks && !t.Prompt }
+
+// sample returns the broker's last sample, which is all zero if it gives only a depth.
+func (t *Track) sample() *flow.Sample {
+	if t.Baseline == nil {
+		return &flow.Sample{}
+	}
+	return &t.Baseline.Sample
+}

@@ -2,6 +2,7 @@ package queuestate
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
@@ -13,22 +14,22 @@ import (
 
 // advanceCounters replaces the baseline, updates the waits and the progress, and returns the step. deadLetters is the
 // queue's running total of dead letters. reported is the work since the last poll by the consumers' own reports, and
-// its At is the time of this poll.
-func (q *Queue) advanceCounters(seen incident.Queue, deadLetters int64, reported step) step {
+// its At is the time of this poll. sizeBefore is the backlog at the last one.
+func (q *Queue) advanceCounters(seen incident.Queue, deadLetters, sizeBefore int64, reported step) step {
 	t := &q.Track
 	now := reported.At
 	last := t.Baseline
 	countedAt := now.Add(-seen.TotalsAge)
 	if last != nil {
 		missingBriefly := seen.Totals == nil && now.Sub(last.At) <= maxPollGap
-		hardlyNewer := countedAt.Sub(last.At) < minPollGap
+		hardlyNewer := countedAt.Sub(last.At) < minPollGap && !t.isBrief
 		if missingBriefly || hardlyNewer {
 			return step{} // a later poll is compared with last
 		}
 	}
 	t.Baseline = nil
 	if seen.Totals != nil {
-		t.Baseline = &baseline{Totals: *seen.Totals, At: countedAt, DeadLetters: deadLetters}
+		t.Baseline = &baseline{Sample: *seen.Totals, At: countedAt, DeadLetters: deadLetters}
 		t.Waits.bridgeGap(seen.Totals.Finished)
 	}
 
@@ -40,14 +41,35 @@ func (q *Queue) advanceCounters(seen incident.Queue, deadLetters int64, reported
 		finished = optional.Counted(reported.Done)
 		s.Done = reported.Done
 	}
+	if finished.Known() && q.reportsShowOnlyFailures() { // the acknowledgements were for retries
+		finished = optional.Counted(s.deadLetters)
+		s.Done, s.Failed = 0, s.Failed+s.Done
+	}
+	isFirst := !t.isRecent(t.Waits.CountedAt, now)
 	t.updateWaits(s, finished, poll)
+	t.noteMark(last, now)
 	t.Waits.applyInherited() // such as the wait that bridgeGap has carried over
 	s.Backlog = t.backlog()
 	s.Arrived = t.arrivedIn(s, last)
+	if !isFirst {
+		s.Grown = s.Backlog - sizeBefore
+	} else if !finished.Known() {
+		s.Took = 0
+	}
+	s.noteInFlight(last, t.Baseline)
 	if t.isUsableStep(finished) {
 		t.Progress.addStep(s)
 	}
+	t.followSuccesses(s, isFirst || q.pauseIsEffective(now), now)
 	return s
+}
+
+// noteMark takes a mark that has changed as progress, on a broker that counts no acknowledgements.
+func (t *Track) noteMark(last *baseline, now time.Time) {
+	hasMarks := last != nil && last.Mark.Known() && t.sample().Mark.Known()
+	if hasMarks && !t.countsAcknowledgements() && last.Mark != t.sample().Mark && t.Waits.Queue.size() > 0 {
+		t.Waits.Queue.MovedAt = now.Unix()
+	}
 }
 
 // isUsableStep is false if the broker counts acknowledgements, but this poll could not tell how many there were. Such a

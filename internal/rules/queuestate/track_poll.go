@@ -38,7 +38,7 @@ func (q *Queue) Observe(seen incident.Queue, inStore int64, now time.Time) (ende
 	var byCounters step
 	switch {
 	case seen.Ready != incident.Unknown:
-		byCounters = q.advanceCounters(seen, t.DeadLetters, byReports)
+		byCounters = q.advanceCounters(seen, t.DeadLetters, sizeBefore, byReports)
 		hadTraffic := byCounters.Done+byCounters.Arrived+byReports.Done > 0
 		q.notePresence(hadTraffic, now)
 	case t.Trouble == incident.Uncounted: // the broker cannot count messages

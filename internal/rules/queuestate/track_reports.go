@@ -40,6 +40,13 @@ func (q *Queue) reportsAreBetterCount() bool {
 	return n > 0 && (n >= q.Track.Consumers || !q.Track.countsAcknowledgements())
 }
 
+// reportsShowOnlyFailures reports whether all consumers report, and have had failures but no success for a minute.
+func (q *Queue) reportsShowOnlyFailures() bool {
+	all := q.Replicas.reporting()
+	someFail := len(all.matching(func(r Replica) bool { return r.RecentFailed > 0 })) > 0
+	return q.reportsAreBetterCount() && someFail && len(all.matching(func(r Replica) bool { return r.RecentDone > 0 })) == 0
+}
+
 // successesSinceLastPoll takes that number from the replicas' reports, or else from the broker's counters. It returns
 // [incident.Unknown] if neither counts them.
 func (q *Queue) successesSinceLastPoll(counted, reported step) int64 {

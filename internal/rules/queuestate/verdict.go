@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
@@ -19,6 +20,9 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	s := j.status
 	v := j.verdict(f, lossWarning)
 	s.Advice = v.Incident.Remedy()
+	if suspected := f.suspected; suspected != nil && suspected.certainty >= Likely {
+		s.Warnings = append(s.Warnings, textfmt.LowerFirst(suspected.reason))
+	}
 
 	// The state may not yet show the held messages, postponed ones included. But the list needs a pending incident for
 	// them already. Then a new error among the queue's stored messages waits for that alarm, and does not send its own.
@@ -81,7 +85,7 @@ func (j *judge) verdict(f finding, lossWarning string) incident.Verdict {
 		Source:    j.queue.Source,
 		Held:      s.Held,
 		Incident:  j.incident(f),
-		Undecided: f.state == Unknown,
+		Undecided: f.state == Unknown && !f.isCalm,
 		Due:       s.Due,
 		Reminder:  j.reminder(f),
 		Lingers:   f.lingers,

@@ -2,13 +2,20 @@ package queuestate
 
 import (
 	"cmp"
-	"slices"
 	"time"
 )
 
 // stuckAfter is how long a backlog must make no progress before it usually counts as standing still. It is longer than
 // a minute, because a Kafka consumer that commits once a minute shows no progress in between.
 const stuckAfter = 75 * time.Second
+
+const (
+	// minWatch is how long a backlog must have been watched before a standstill is worth a word.
+	minWatch = 3 * time.Second
+
+	// commitTime is just below two of Kafka's default commit intervals. A younger record may only wait for the next commit.
+	commitTime = 9 * time.Second
+)
 
 // waitTimer compares the waits of a queue's backlogs with its max wait, which is how long a message may wait. It says
 // whether the queue is late, and whether a backlog stands still. [stateRules] say why.
@@ -38,13 +45,52 @@ func (w *waitTimer) lateness(p queuePart) time.Duration {
 
 // mostLate returns the backlog with the greatest lateness. Of equally late ones, it returns that with the longest wait.
 func (w *waitTimer) mostLate() queuePart {
-	at := w.track.Waits.CountedAt
-	return slices.MaxFunc(w.track.Waits.parts(), func(a, b queuePart) int {
-		return cmp.Or(cmp.Compare(w.lateness(a), w.lateness(b)), cmp.Compare(a.wait(at), b.wait(at)))
-	})
+	p, _ := w.mostLateOf(func(queuePart) bool { return true })
+	return p
 }
 
-func (w *waitTimer) isLate() bool { return w.isCurrent && w.lateness(w.mostLate()) >= w.limit }
+// mostLateOf is mostLate among the backlogs that are chosen.
+func (w *waitTimer) mostLateOf(isChosen func(queuePart) bool) (most queuePart, found bool) {
+	at := w.track.Waits.CountedAt
+	for _, p := range w.track.Waits.parts() {
+		if isChosen(p) && (!found || cmp.Or(cmp.Compare(w.lateness(p), w.lateness(most)), cmp.Compare(p.wait(at), most.wait(at))) > 0) {
+			most, found = p, true
+		}
+	}
+	return most, found
+}
+
+func (w *waitTimer) isLate() bool { return w.isLateIn(w.mostLate()) }
+
+func (w *waitTimer) isLateIn(p queuePart) bool { return w.isCurrent && w.lateness(p) >= w.limit }
+
+// stoodFor is how long p has made no progress. The broker may remember more of that than the record has.
+func (w *waitTimer) stoodFor(p queuePart) time.Duration {
+	seen := w.track.Waits.CountedAt.Sub(w.stillSince(p))
+	if past := w.track.sample().Past; p.backlog == &w.track.Waits.Queue {
+		return max(seen, min(past.SinceFinished, past.OldestAge))
+	}
+	return seen
+}
+
+// oldestAge is how long the broker says that work has waited without progress, or 0.
+func (w *waitTimer) oldestAge() time.Duration {
+	past := w.track.sample().Past
+	age := min(past.SinceFinished, past.OldestAge)
+	for _, p := range w.track.Waits.Partitions {
+		age = max(age, p.age)
+	}
+	return age
+}
+
+// hasNeverMoved reports whether p has stood still ever since its oldest message was first seen, and for some seconds.
+func (w *waitTimer) hasNeverMoved(p queuePart) bool {
+	if !w.isCurrent || p.size() == 0 || p.backlog == &w.track.Waits.Requeued || w.stillSince(p).After(p.since()) {
+		return false
+	}
+	stoodFor := w.stoodFor(p)
+	return stoodFor >= minWatch && (p.partition == nil || max(stoodFor, p.partition.age) >= commitTime)
+}
 
 // standsStill reports whether p has messages, and none has left it for two thirds of the max wait. That time is at
 // least stuckAfter, unless the whole max wait is shorter.
@@ -68,5 +114,8 @@ func (w *waitTimer) stillSince(p queuePart) time.Time {
 
 // standsStillAlone reports whether p is a partition, and others have had successes well after p has stopped.
 func (w *waitTimer) standsStillAlone(p queuePart) bool {
-	return p.partition != nil && w.lastSuccess.After(w.stillSince(p).Add(settleTime))
+	if p.partition == nil {
+		return false
+	}
+	return w.lastSuccess.After(w.stillSince(p).Add(min(settleTime, w.stoodFor(p)/2)))
 }

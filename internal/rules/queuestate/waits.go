@@ -3,6 +3,7 @@ package queuestate
 import (
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -50,16 +51,19 @@ func (w *waits) bridgeGap(finished optional.Count) {
 	w.BeforeGap = beforeGap{}
 }
 
-// partition is the backlog of one Kafka partition, with its numbers at the last poll. See [optional.Partition].
+// partition is the backlog of one Kafka partition, with its numbers at the last poll. See [flow.Partition].
 type partition struct {
 	backlog
 	Name             string
+	Owner            string         `json:",omitempty"`
 	Offset, Finished optional.Count `json:",omitzero"`  // both are absent if the group has no commit
 	FirstEnd         int64          `json:",omitempty"` // the partition's end offset when it was first polled
 	Blocked          int64          `json:",omitempty"` // the records that wait behind an open transaction
 	BehindKey        int64          `json:",omitempty"`
 	Deleted          int64          `json:",omitempty"`
 	FullSince        time.Time      `json:",omitzero"` // since when blocked keys have filled its ledger at each poll
+
+	age time.Duration // of its first unfinished record, if a command has read that
 }
 
 // queuePart is one of the backlogs of a queue. partition is nil unless the backlog is that of a partition.
@@ -101,7 +105,7 @@ func (w *waits) applyInherited() {
 // updatePartitions updates the backlog of each partition. A consumer group that has no commit in a partition may have
 // started at its end, so only what has arrived since the first poll counts there. It returns how many older records it
 // has left out.
-func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (leftOut int64) {
+func (w *waits) updatePartitions(seen []flow.Partition, poll pollInfo) (leftOut int64) {
 	before := map[string]partition{}
 	for _, p := range w.Partitions {
 		before[p.Name] = p
@@ -124,6 +128,8 @@ func (w *waits) updatePartitions(seen []optional.Partition, poll pollInfo) (left
 		p.update(size, current.Finished.Since(p.Finished), poll)
 		p.Finished = current.Finished
 		p.Offset = current.Offset
+		p.Owner = current.Owner
+		p.age = current.Age
 		p.Blocked = current.Blocked
 		p.BehindKey = current.BehindKey
 		p.Deleted = current.Deleted

@@ -27,7 +27,7 @@ type waveRules struct {
 func (r *waveRules) waveInPlaceOf(f finding) finding {
 	h := r.history
 	if !h.Wave.isOn() {
-		if f.kind == "" && f.state.Well() && h.firstFullQueue() != "" {
+		if f.kind == "" && (f.state.Well() || f.isCalm) && h.firstFullQueue() != "" {
 			return finding{state: Unknown, since: h.CountedAt, reason: h.describeFull()}
 		}
 		return f

@@ -54,13 +54,21 @@ type Redeliveries struct {
 // so there is no such loop if every message is delayed. Otherwise, each delayed message accounts for one redelivery in
 // each delay.
 func (r DelayedRetry) Explains(seen Redeliveries) bool {
-	if !r.IsSet() {
+	return AreDelayedRetries(r.shortestDelay, seen)
+}
+
+// ShortestDelay is 0 if the queue has no bounded retries.
+func (r DelayedRetry) ShortestDelay() time.Duration { return r.shortestDelay }
+
+// AreDelayedRetries is [DelayedRetry.Explains] for the setting with that shortest delay.
+func AreDelayedRetries(shortestDelay time.Duration, seen Redeliveries) bool {
+	if shortestDelay == 0 {
 		return false
 	}
 	if seen.Undelayed == 0 {
 		return true
 	}
 	const partialDelays = 2 // one at each end of the period
-	delays := int64(seen.Period/r.shortestDelay) + partialDelays
+	delays := int64(seen.Period/shortestDelay) + partialDelays
 	return seen.Count <= seen.MostDelayed*delays
 }

@@ -67,7 +67,7 @@ func TestWork_that_was_published_to_the_name_of_a_queue_waits_and_is_done(t *tes
 			s.Logf("%s: %s, %d waiting, %d retrying, %d done, %d failed", what, status.State, status.Backlog, status.Retrying, status.DonePerMinute, status.FailedPerMinute)
 		}()
 		s.eventually(what, func() bool {
-			totals, err := driver.Totals(s.Context(), queue)
+			totals, err := driver.Sample(s.Context(), queue)
 			s.must(err)
 			next := cloneRecord(s, record)
 			next.Observe(incident.Queue{Ready: totals.Ready.Or(-1), Consumers: totals.Consumers.Or(-1), Totals: &totals}, 0, now)

@@ -24,7 +24,7 @@ func TestState_takes_no_failure_for_a_success(t *testing.T) {
 				s.orders(nats.LimitsPolicy, threeDeliveries)
 				driver := s.openDriver()
 				look := func(q *queuestate.Queue, now time.Time) queuestate.Status {
-					totals, err := driver.Totals(s.Context(), "ORDERS/billing")
+					totals, err := driver.Sample(s.Context(), "ORDERS/billing")
 					s.must(err)
 					q.Observe(incident.Queue{Consumers: 1, Totals: &totals}, 0, now)
 					status, _ := q.Judge(nil, now)

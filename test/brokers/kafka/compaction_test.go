@@ -117,7 +117,7 @@ func TestCompaction_reports_the_waiting_records_that_it_has_deleted(t *testing.T
 				s.await(holdfast.EventDone, len(bodies)/2)
 				s.await(holdfast.EventDelayed, c.keys)
 				s.eventually("the ledger has all records", func() bool {
-					totals, err := s.operator.Totals(s.Context(), s.queue)
+					totals, err := s.operator.Sample(s.Context(), s.queue)
 					return err == nil && totals.Partitions[0].Finished.Or(0) == int64(len(bodies)/2) && totals.BehindKey == int64(len(bodies)/2+2-c.keys)
 				})
 				stop()

@@ -171,7 +171,7 @@ func TestPages_that_are_missing_repeat_records_and_lose_none(t *testing.T) {
 		}
 		s.compact(hold)
 		const missing = "a page of its ledger is missing"
-		survey, err := s.operator.QuickSurvey(s.Context(), []string{s.queue})
+		survey, err := s.operator.Survey(s.Context(), []string{s.queue})
 		must(s, err)
 		flow, err := s.operator.ReadFlow(s.Context(), s.queue)
 		must(s, err)

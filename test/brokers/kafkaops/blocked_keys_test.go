@@ -66,7 +66,7 @@ func (s *site) consumeKeysBy(orderBy func(*holdfast.Message) string, backoff tim
 func (s *site) awaitCounts(failed, behindKey, ready int64) {
 	s.Helper()
 	s.eventually(fmt.Sprintf("%d have failed, with %d behind them, and %d are ready", failed, behindKey, ready), func() bool {
-		t, err := s.driver.Totals(s.Context(), s.queue)
+		t, err := s.driver.Sample(s.Context(), s.queue)
 		return err == nil && t.DelayedOrHeld == failed && t.BehindKey == behindKey && t.Ready.Or(-1) == ready
 	})
 }

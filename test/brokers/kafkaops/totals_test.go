@@ -27,7 +27,7 @@ func TestTotals_tell_a_backlog_from_a_marker_and_from_a_missing_commit(t *testin
 		offsets.AddOffset(s.topic, 1, 1, -1)
 		s.eventually("the group has offsets", func() bool { return s.admin.CommitAllOffsets(s.Context(), group, offsets) == nil })
 
-		totals, err := s.driver.Totals(s.Context(), s.topic+"/"+group)
+		totals, err := s.driver.Sample(s.Context(), s.topic+"/"+group)
 		s.must(err)
 		type numbers struct{ backlog, offset, finished, end int64 }
 		got := map[string]numbers{}
@@ -53,7 +53,7 @@ func TestTotals_count_the_records_behind_an_open_transaction(t *testing.T) {
 		offsets.AddOffset(s.topic, 2, 3, -1) // it has read what is not committed
 		s.eventually("the group has offsets", func() bool { return s.admin.CommitAllOffsets(s.Context(), group, offsets) == nil })
 
-		totals, err := s.driver.Totals(s.Context(), s.topic+"/"+group)
+		totals, err := s.driver.Sample(s.Context(), s.topic+"/"+group)
 		s.must(err)
 		var blocked int64
 		for _, p := range totals.Partitions {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	queueinfo "github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -54,7 +55,7 @@ func (r *badRelease) workUntil(at time.Time, minute int64) {
 func (r *badRelease) lookAt(q *queuestate.Queue, minute int64, at time.Time) queuestate.Point {
 	r.workUntil(at, minute)
 	q.Replicas = []queuestate.Replica{r.replica}
-	totals := &optional.Totals{Finished: optional.Counted(r.replica.Done + r.replica.Failed)}
+	totals := &flow.Sample{Finished: optional.Counted(r.replica.Done + r.replica.Failed)}
 	seen := incident.Queue{Source: billing, Consumers: 1, Ready: 3 + minute%9, Every: time.Minute, Totals: totals, HeldFailed: &queueinfo.FailedCount{}}
 	seen.DeadLetters.Complete = true
 	return q.Observe(seen, int64(len(r.orders)), at)

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -37,7 +38,7 @@ type pastQueue struct {
 // lookAt gives the queue two partitions. If it keeps a consumer, only one of them stops.
 func (p pastQueue) lookAt(minute int64) incident.Queue {
 	arrivedBy := func(minute int64) int64 { return 40*minute + minute*minute%17 }
-	seen := incident.Queue{Source: incident.Source{Broker: "main", Queue: p.name}, Consumers: 2, Every: time.Minute, Totals: &optional.Totals{}}
+	seen := incident.Queue{Source: incident.Source{Broker: "main", Queue: p.name}, Consumers: 2, Every: time.Minute, Totals: &flow.Sample{}}
 	end := arrivedBy(minute)
 	offsets := []int64{end, arrivedBy(min(minute, 60-p.stoppedFor))}
 	if offsets[1] < end && p.consumers == 0 {
@@ -46,7 +47,7 @@ func (p pastQueue) lookAt(minute int64) incident.Queue {
 	}
 	for i, offset := range offsets {
 		seen.Ready += end - offset
-		seen.Totals.Partitions = append(seen.Totals.Partitions, optional.Partition{
+		seen.Totals.Partitions = append(seen.Totals.Partitions, flow.Partition{
 			Name: fmt.Sprint(i), Backlog: end - offset, End: end, Offset: optional.Counted(offset), Finished: optional.Counted(offset),
 		})
 	}

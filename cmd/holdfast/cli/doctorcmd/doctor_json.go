@@ -53,7 +53,7 @@ func (d *doctorRun) emitReport(rep doctor.Report) error {
 	for _, text := range rep.Blind {
 		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
 	}
-	// Standing has the Kafka partitions that make no progress, but for which it is too early for a finding. They get the
+	// Standing has the queues that make no progress, but for which it is too early for a finding. They get the
 	// type "blind", which scripts already know as something that could not be checked.
 	for _, text := range rep.Standing {
 		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))

@@ -27,7 +27,7 @@ const (
 )
 
 // printReport writes a report to stdout: its findings by severity, then the lists below, and a summary. The baseline is
-// the file of findings that the user has accepted. A report's Standing are Kafka partitions that make no progress but
+// the file of findings that the user has accepted. A report's Standing are queues that make no progress but
 // may be healthy, and its Blind are the things that could not be checked.
 func (d *doctorRun) printReport(rep doctor.Report) error {
 	if d.JSON() {
@@ -49,7 +49,7 @@ func (d *doctorRun) printReport(rep doctor.Report) error {
 	}
 	writeList("accepted by the baseline", acceptedTexts(rep.Accepted))
 	writeList("baseline entries that have no effect", staleTexts(rep.Stale))
-	writeList("not moving, but a healthy batch or transaction can take minutes", rep.Standing)
+	writeList("not seen to succeed, but a healthy batch, backoff or transaction can take minutes", rep.Standing)
 	writeList("not looked at", rep.Blind)
 	b.WriteString(doctorSummary(rep) + "\n")
 	_, err := io.WriteString(d.Stdout, b.String())
@@ -169,7 +169,7 @@ func doctorSummary(rep doctor.Report) string {
 	}
 	bySeverity := countBySeverity(rep)
 	found := "nothing found"
-	if len(rep.Standing) > 0 { // a Kafka partition makes no progress, but a long batch or transaction may explain that
+	if len(rep.Standing) > 0 { // a queue makes no progress, but a long batch or transaction may explain that
 		found = "too early to tell"
 	}
 	if len(rep.Findings) > 0 {

@@ -38,7 +38,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.prometheus, "prometheus", "", "also check the Prometheus at this `URL`; default $HOLDFAST_PROMETHEUS")
 	flags.StringSliceVar(&f.manifests, "manifest", nil, "also check the manifest of a service in `FILE` (repeatable); see holdfast topology")
-	flags.DurationVar(&f.observe, "observe", app.DefaultObserve, "time between the two polls of RabbitMQ, to see which queues are stuck or growing; 0 polls once")
+	flags.DurationVar(&f.observe, "observe", app.DefaultObserve, "how long to watch the queues, to see which are stuck or growing; 0 polls once")
 	cmdutil.AddTimeout(cmd, &f.timeout)
 	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that your service consumes (repeatable). On RabbitMQ this also checks the login and permissions in the broker's URL; on other brokers it names the queue to check; default on JetStream and Kafka: all")
 	flags.StringVar(&f.backoff, "backoff", "", "with --queue: the service's backoff schedule, or none; default "+cmdutil.FormatBackoff(holdfast.Policy{Ladder: defaults.Backoff()}))

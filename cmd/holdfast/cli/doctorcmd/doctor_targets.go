@@ -139,7 +139,7 @@ func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Re
 	for i := range rep.Blind { // what could not be checked
 		rep.Blind[i] = prefix + rep.Blind[i]
 	}
-	for i := range rep.Standing { // Kafka partitions that make no progress, but may be healthy
+	for i := range rep.Standing { // queues that make no progress, but may be healthy
 		rep.Standing[i] = prefix + rep.Standing[i]
 	}
 	return rep, nil

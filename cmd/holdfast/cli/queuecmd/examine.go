@@ -116,8 +116,8 @@ func (e *examination) reportOnTopicWithoutGroup(ctx context.Context, topic strin
 			"A service may still read it without a group, or with one that this user may not describe. Otherwise it has not started, or subscribes to another name.",
 		}}
 	}
-	reading, _ := e.named().Read(ctx, topic) // The counts have just read the stream.
-	return findings.QueueReport{Activity: []string{"this user sees no consumer of this stream"}, Lagging: reading.Warnings}
+	settings, _ := e.named().ReadSettings(ctx, topic) // The counts have just read the stream.
+	return findings.QueueReport{Activity: []string{"this user sees no consumer of this stream"}, Lagging: settings.Warnings}
 }
 
 // reportsWithoutAPI reports on RabbitMQ queues without the management API. It watches the two numbers that any client
@@ -125,7 +125,7 @@ func (e *examination) reportOnTopicWithoutGroup(ctx context.Context, topic strin
 func (e *examination) reportsWithoutAPI(ctx context.Context) []findings.QueueReport {
 	watches := e.named().Watch(ctx)
 	return e.forEachQueue(func(queue string) findings.QueueReport {
-		report := findings.ForWatch(watches[queue])
+		report := findings.ForWatch(queue, watches[queue])
 		gap := findings.Unchecked("that needs RabbitMQ's management API in HOLDFAST_MANAGEMENT, and a user with the tag monitoring")
 		report.NotChecked = append(gap.NotChecked, report.NotChecked...)
 		return report

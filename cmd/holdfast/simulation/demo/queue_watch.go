@@ -29,7 +29,7 @@ func (d *Demo) PollQueues(ctx context.Context, maxAge time.Duration) {
 
 func countQueue(ctx context.Context, backend Backend, holds *contents.Counter) incident.Queue {
 	q := holds.Poll(ctx, incident.Source{Broker: BrokerName, Queue: backend.Queue()}, contents.HoldCount{})
-	if count := queues.ToolsOf(backend).Totals; count != nil {
+	if count := queues.ToolsOf(backend).Sample; count != nil {
 		if totals, err := count(ctx, q.Queue); err == nil {
 			q.Totals = &totals
 			q.Ready = totals.Ready.Or(q.Ready)

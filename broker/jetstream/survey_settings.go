@@ -1,6 +1,6 @@
 package jetstream
 
-// This file answers holdfast queue NAME: it counts a consumer, and names the settings that keep messages from it.
+// This file answers holdfast queue NAME: it names the settings that keep messages from a consumer.
 
 import (
 	"context"
@@ -14,29 +14,27 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// ReadFlow counts a consumer, together with Holdfast's "back" consumer for it. For a bare stream it has only warnings.
-func (b *Broker) ReadFlow(ctx context.Context, queue string) (flow.Reading, error) {
+// ReadSettings describes how a consumer, or a bare stream, is set up.
+func (b *Broker) ReadSettings(ctx context.Context, queue string) (flow.Settings, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
-		return flow.Reading{}, err
+		return flow.Settings{}, err
 	}
 	if validName(queue) {
 		return c.readBareStream(ctx, queue)
 	}
 	src, err := parseSource(queue)
 	if err != nil {
-		return flow.Reading{}, err
+		return flow.Settings{}, err
 	}
 	info, err := c.consumerInfo(ctx, src)
 	if err != nil {
-		return flow.Reading{}, err
+		return flow.Settings{}, err
 	}
-	client, back, _ := b.recordedClient(ctx, c, info) // the survey reports the errors of these two lookups
-	r := readingOf(info, back)
-	r.Warnings = warnOfRedeliveries(info, client)
+	client, _, _ := b.recordedClient(ctx, c, info) // the survey reports the errors of these two lookups
+	r := flow.Settings{Warnings: warnOfRedeliveries(info, client)}
 	if stream, err := c.stream(ctx, src.stream); err == nil {
 		if client != clientHoldfast && client != clientExpected {
 			addConsumerSettings(&r, info)
@@ -49,7 +47,7 @@ func (b *Broker) ReadFlow(ctx context.Context, queue string) (flow.Reading, erro
 	return r, nil
 }
 
-func (c *conn) readBareStream(ctx context.Context, name string) (r flow.Reading, err error) {
+func (c *conn) readBareStream(ctx context.Context, name string) (r flow.Settings, err error) {
 	stream, err := c.stream(ctx, name)
 	if err != nil {
 		return r, err
@@ -58,37 +56,6 @@ func (c *conn) readBareStream(ctx context.Context, name string) (r flow.Reading,
 		r.Warnings = []string{"it has interest retention and no consumer, so it drops each message at once. Create a durable consumer before anything is published"}
 	}
 	return r, nil
-}
-
-// readingOf adds up a consumer and its back consumer, which may be nil.
-func readingOf(source, back *jetstream.ConsumerInfo) (r flow.Reading) {
-	var inFlight, progress int64
-	hasClient := false
-	for _, info := range []*jetstream.ConsumerInfo{source, back} {
-		if info == nil {
-			continue
-		}
-		r.Waiting += int64(info.NumPending)
-		inFlight += int64(info.NumAckPending)
-		r.Redeliveries += int64(info.Delivered.Consumer) - int64(info.Delivered.Stream)
-		r.Repeating += int64(min(info.NumRedelivered, info.NumAckPending))
-		hasClient = hasClient || showsClient(info)
-		// The ack floor stays behind one open message, but its time is that of the last ack of any.
-		if info.Config.AckPolicy == jetstream.AckNonePolicy {
-			progress += int64(info.Delivered.Consumer)
-		} else if last := info.AckFloor.Last; last != nil {
-			progress += last.UnixMicro()
-		}
-	}
-	r.InFlight = optional.Counted(inFlight)
-	r.Progress = optional.Counted(progress)
-	if !hasClient {
-		r.Consumers = optional.Counted(0)
-	}
-	if isPull := source.Config.DeliverSubject == ""; isPull {
-		r.Requests = optional.Counted(int64(source.NumWaiting))
-	}
-	return r
 }
 
 // warnOfRedeliveries warns of a consumer that has had a redelivery for every second message, or more. Its queue may well
@@ -107,7 +74,7 @@ func warnOfRedeliveries(info *jetstream.ConsumerInfo, client clientKind) []strin
 }
 
 // addConsumerSettings is for a consumer that Holdfast does not read.
-func addConsumerSettings(r *flow.Reading, info *jetstream.ConsumerInfo) {
+func addConsumerSettings(r *flow.Settings, info *jetstream.ConsumerInfo) {
 	cfg := info.Config
 	if cfg.DeliverSubject != "" && !info.PushBound {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("it is a push consumer, and nobody subscribes to its deliver subject %q, so it delivers nothing. Start or restart its service", cfg.DeliverSubject))
@@ -117,9 +84,9 @@ func addConsumerSettings(r *flow.Reading, info *jetstream.ConsumerInfo) {
 	}
 	switch cfg.AckPolicy {
 	case jetstream.AckNonePolicy:
-		r.Settings = append(r.Settings, "its ack policy is none, so a message counts as done when it is sent, and is lost if its client fails or stops")
+		r.Notes = append(r.Notes, "its ack policy is none, so a message counts as done when it is sent, and is lost if its client fails or stops")
 	case jetstream.AckAllPolicy:
-		r.Settings = append(r.Settings, "its ack policy is all, so an ack also ends all earlier messages, even those that have failed")
+		r.Notes = append(r.Notes, "its ack policy is all, so an ack also ends all earlier messages, even those that have failed")
 	}
 	if cfg.ReplayPolicy == jetstream.ReplayOriginalPolicy {
 		r.Causes = append(r.Causes, "Its replay policy is original, so it delivers messages no faster than they were published.")
@@ -131,7 +98,7 @@ func addConsumerSettings(r *flow.Reading, info *jetstream.ConsumerInfo) {
 
 // addStreamSettings is for a consumer that Holdfast does not read. Holdfast never deletes a consumer, but other clients
 // do when they stop.
-func addStreamSettings(r *flow.Reading, info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) {
+func addStreamSettings(r *flow.Settings, info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) {
 	if stream.Config.Retention == jetstream.InterestPolicy {
 		r.Warnings = append(r.Warnings, "its stream has interest retention: if this consumer is deleted, so are the messages that wait only for it, and new ones are dropped until it is back. "+
 			"Some clients delete a consumer that they have created when they unsubscribe or drain, so create it apart from the service, and bind to it")
@@ -140,7 +107,7 @@ func addStreamSettings(r *flow.Reading, info *jetstream.ConsumerInfo, stream *je
 	if why != "" && stream.State.Consumers == 1 {
 		r.Warnings = append(r.Warnings, why)
 	} else if why != "" { // the messages may well be meant for the other consumers
-		r.Settings = append(r.Settings, why)
+		r.Notes = append(r.Notes, why)
 	}
 }
 
@@ -168,9 +135,9 @@ func whyNothingWasDelivered(info *jetstream.ConsumerInfo, stream *jetstream.Stre
 // leftoverDelay is how long the server gets to count a new message as pending, and to delete an acknowledged one.
 const leftoverDelay = 250 * time.Millisecond
 
-// addLeftovers warns of leftovers in the stream of a consumer. Their number is a setting, because it may change between
+// addLeftovers warns of leftovers in the stream of a consumer. Their number is a note, because it may change between
 // two readings, and a warning must not.
-func (c *conn) addLeftovers(ctx context.Context, r *flow.Reading, info *jetstream.ConsumerInfo, stream jetstream.Stream) {
+func (c *conn) addLeftovers(ctx context.Context, r *flow.Settings, info *jetstream.ConsumerInfo, stream jetstream.Stream) {
 	before := stream.CachedInfo()
 	if before.Config.Retention == jetstream.LimitsPolicy || before.State.Msgs <= countClaimed(before.State, info) {
 		return
@@ -180,7 +147,7 @@ func (c *conn) addLeftovers(ctx context.Context, r *flow.Reading, info *jetstrea
 	case err != nil:
 		r.Warnings = append(r.Warnings, "its stream stores more messages than this consumer has pending, and it could not be checked whether other consumers will get them")
 	case n > 0:
-		r.Settings = append(r.Settings, "its stream stores at least "+textfmt.Amount(n, "message")+" that no consumer has pending")
+		r.Notes = append(r.Notes, "its stream stores at least "+textfmt.Amount(n, "message")+" that no consumer has pending")
 		r.Warnings = append(r.Warnings, "no consumer will get some messages of its stream, and they do not count as waiting. No filter covers their subjects, or a consumer has passed them: "+
 			"before its filter was widened, by its deliver policy, or at its max_deliver",
 			"To get them, create a consumer for their subjects with the deliver policy \"all\". In a work queue, it must replace one that has those subjects. To see the subjects:",

@@ -33,7 +33,7 @@ func TestTotalsCountMessagesInFlightButNoDelayedOnes(t *testing.T) {
 	if names, err := b.QueueNames(t.Context()); err != nil || !slices.Equal(names, []string{"orders"}) {
 		t.Errorf("it lists %q, %v", names, err)
 	}
-	got, err := b.Totals(t.Context(), "orders")
+	got, err := b.Sample(t.Context(), "orders")
 	if err != nil || got.Ready.Or(-1) != 2 || got.Unsettled != 30 || got.Finished.Known() || got.Consumers.Known() {
 		t.Errorf("%+v, %v", got, err)
 	}

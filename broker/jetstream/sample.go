@@ -14,13 +14,14 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// This file counts a queue's messages and failures, for the monitoring in holdfast serve.
+// This file counts a queue's messages and failures, for those who judge it.
 
-// Totals returns a consumer's counters, from which the command holdfast serve infers whether its messages fail.
-func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Totals, err error) {
+// Sample returns the numbers of a consumer, together with Holdfast's "back" consumer for it.
+func (b *Broker) Sample(ctx context.Context, queue string) (totals flow.Sample, err error) {
 	ref, ok := parseQueueRef(queue)
 	if !ok || ref.kind != kindSource {
 		return totals, missingQueueError(queue)
@@ -37,9 +38,9 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	// consumer's sequence and not the stream's, so their difference counts the repeats. FirstAttempts says that
 	// Finished leaves out Holdfast's retries, which are copies in another stream.
 	deliveries := int64(info.Delivered.Consumer)
-	totals = optional.Totals{
+	totals = flow.Sample{
 		Finished: optional.Counted(deliveries - int64(info.NumAckPending)), Repeats: deliveries - int64(info.Delivered.Stream),
-		Unsettled: int64(info.NumAckPending), FirstAttempts: true, Back: optional.BackTotals{Finished: optional.Counted(0)},
+		Unsettled: int64(info.NumAckPending), FirstAttempts: true, Back: flow.BackTotals{Finished: optional.Counted(0)},
 	}
 	// back is Holdfast's own consumer for those copies. It is nil if Holdfast has never used this queue.
 	client, back, err := b.recordedClient(ctx, c, info)
@@ -49,7 +50,10 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	ready, consumers := countSource(info, back) // cheaper than Depth, which also lists all consumers of the stream
 	totals.Ready = optional.Counted(int64(ready))
 	totals.Consumers = optional.Counted(int64(consumers))
+	addActivity(&totals, info, back)
+	totals.Setup = setupOf(info.Config)
 	if back == nil || client == clientOther { // the server's advisories show another client's failures
+		totals.Repeating, totals.Rounds = int64(min(info.NumRedelivered, info.NumAckPending)), max(redeliveries(info), 0)
 		err = c.addAdvisories(ctx, &totals, ref.advisorySubject(anyAdvisoryPrefix), info)
 		return totals, err
 	}
@@ -59,9 +63,68 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	return totals, err
 }
 
+// addActivity adds the signs of clients, and when they last acknowledged. back may be nil.
+func addActivity(totals *flow.Sample, source, back *jetstream.ConsumerInfo) {
+	var mark int64
+	lastAck, lastDelivery := source.Created, time.Time{}
+	for _, info := range []*jetstream.ConsumerInfo{source, back} {
+		if info == nil {
+			continue
+		}
+		totals.Clients.Unlisted = totals.Clients.Unlisted || showsClient(info)
+		// The ack floor stays behind one open message, but its time is that of the last ack of any.
+		last := info.AckFloor.Last
+		if info.Config.AckPolicy == jetstream.AckNonePolicy {
+			last = info.Delivered.Last
+		}
+		if last != nil {
+			mark += last.UnixMicro()
+			lastAck = slices.MaxFunc([]time.Time{lastAck, *last}, time.Time.Compare)
+		}
+		if info.NumAckPending > 0 && info.Delivered.Last != nil {
+			lastDelivery = slices.MaxFunc([]time.Time{lastDelivery, *info.Delivered.Last}, time.Time.Compare)
+		}
+	}
+	totals.Mark = optional.Counted(mark)
+	totals.Past.SinceFinished = source.TimeStamp.Sub(lastAck)
+	if !lastDelivery.IsZero() {
+		totals.Past.OldestAge = source.TimeStamp.Sub(lastDelivery)
+	}
+	if isPull := source.Config.DeliverSubject == ""; isPull {
+		totals.Clients.Requests = optional.Counted(int64(source.NumWaiting))
+	}
+}
+
+func setupOf(cfg jetstream.ConsumerConfig) flow.Setup {
+	setup := flow.Setup{MaxDeliveries: int64(max(cfg.MaxDeliver, 0))}
+	if cfg.Durable != "" {
+		setup.Expires = cfg.InactiveThreshold
+	}
+	if cfg.AckPolicy != jetstream.AckNonePolicy {
+		setup.Limit, setup.LimitName, setup.LimitIsShared = optional.Counted(int64(max(cfg.MaxAckPending, 0))), "MaxAckPending", true
+		setup.Timeout, setup.TimeoutName = cfg.AckWait, "AckWait"
+	}
+	return setup
+}
+
+// areRetries reports whether the first and the last message that wait for the back consumer have failed before. A retry
+// whose delay is over leaves no other trace, so its failure would pass for a success.
+func (c *conn) areRetries(ctx context.Context, stream, subject string) bool {
+	for _, which := range []getRequest{{LastOf: subject}, {Sequence: 1, Filter: subject}} {
+		m, err := c.getMessage(ctx, stream, which)
+		if err != nil {
+			return false
+		}
+		if capture, _ := readCapture(m.Header, ""); capture == nil || capture.Attempt+capture.Lap+capture.Crashes <= 1 { // a replay begins anew
+			return false
+		}
+	}
+	return true
+}
+
 // addCopies adds the copies that wait for a retry or in a hold, and the counters of the back consumer. What that
 // consumer has yet to deliver is backlog, like the source's messages: much of it may never have failed.
-func (b *Broker) addCopies(ctx context.Context, c *conn, totals *optional.Totals, s source, back *jetstream.ConsumerInfo) error {
+func (b *Broker) addCopies(ctx context.Context, c *conn, totals *flow.Sample, s source, back *jetstream.ConsumerInfo) error {
 	work, err := c.stream(ctx, b.names.workStream())
 	if err != nil {
 		return err
@@ -81,14 +144,16 @@ func (b *Broker) addCopies(ctx context.Context, c *conn, totals *optional.Totals
 		}
 	}
 	slices.Sort(failed)
-	totals.Back = optional.BackTotals{
+	totals.Back = flow.BackTotals{
 		Finished: optional.Counted(int64(back.Delivered.Consumer) - int64(back.NumAckPending)),
 		AckFloor: back.AckFloor.Stream,
 		FailedAfter: func(ackFloor uint64) int64 {
 			earlier, _ := slices.BinarySearch(failed, ackFloor+1)
 			return int64(len(failed) - earlier + back.NumRedelivered) // those have failed without a copy, as in a crash
 		},
+		Unfinished: int64(back.NumPending) + int64(back.NumAckPending),
 	}
+	totals.Back.AreRetries = totals.Back.Unfinished > 0 && c.areRetries(ctx, b.names.workStream(), b.names.backSubject(s))
 	return nil
 }
 
@@ -196,8 +261,8 @@ func (a *advisoryCounter) count(info *jetstream.ConsumerInfo, end time.Time, per
 }
 
 // addAdvisories lets totals report the recent failures of a consumer that uses another client. subject matches all of
-// that consumer's advisories. The monitoring server, holdfast serve, reads those failures.
-func (c *conn) addAdvisories(ctx context.Context, totals *optional.Totals, subject string, info *jetstream.ConsumerInfo) error {
+// that consumer's advisories.
+func (c *conn) addAdvisories(ctx context.Context, totals *flow.Sample, subject string, info *jetstream.ConsumerInfo) error {
 	counter, err := c.advisoryCounterOf(ctx, subject)
 	if err != nil {
 		return err
@@ -205,7 +270,7 @@ func (c *conn) addAdvisories(ctx context.Context, totals *optional.Totals, subje
 	now := time.Now()
 	totals.Recent = func(within time.Duration) (int64, int64) { return counter.count(info, now, within) }
 	if counter.denied {
-		totals.Warning = "failures may count as done, because serve may not subscribe to " + subject
+		totals.Warning = "failures may count as done, because this user may not subscribe to " + subject
 	}
 	return nil
 }

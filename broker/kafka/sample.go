@@ -1,6 +1,6 @@
 package kafka
 
-// This file counts a group's progress for the monitoring in holdfast serve. It reads the ledger in each commit. Each
+// This file counts a group's progress for those who judge the queue. It reads the ledger in each commit. Each
 // failure adds a record to the driver's retry or hold topic, which the group reads too: a copy, or a note about a record
 // that waits in place.
 
@@ -9,11 +9,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// Totals counts what a group has settled and copied, and what waits in each partition. It is for holdfast serve.
-func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Totals, err error) {
+// Sample counts what a group has settled and copied, and what waits in each partition.
+func (b *Broker) Sample(ctx context.Context, queue string) (totals flow.Sample, err error) {
 	all, err := b.groupBacklog(ctx, queue)
 	if err != nil {
 		return totals, err
@@ -36,9 +37,8 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		}
 	}
 	totals.Finished = optional.Counted(finished)
-	if q.consumers != unknownConsumers {
-		totals.Consumers = optional.Counted(int64(q.consumers))
-	}
+	totals.ReadyHasUnsettled = true
+	b.addMembers(ctx, &totals, q.backlog)
 	totals.DelayedOrHeld, totals.BehindKey, totals.Unsettled = q.totals()
 	if err := b.addPartitions(ctx, &totals, q); err != nil || !q.hasRetryTopic {
 		return totals, err
@@ -47,10 +47,23 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	return totals, err
 }
 
+func (b *Broker) addMembers(ctx context.Context, totals *flow.Sample, q *backlog) {
+	if q.consumers != unknownConsumers {
+		totals.Consumers = optional.Counted(int64(q.consumers))
+	}
+	// A client such as Flink commits without joining its group, so an empty group does not prove that it has stopped.
+	totals.Clients.Unlisted = q.consumers == 0 && !q.hasRetryTopic && b.cluster.onlyCommits(ctx, q.group.group)
+	for _, m := range q.members {
+		totals.Clients.IDs = append(totals.Clients.IDs, m.id)
+	}
+}
+
+func partitionName(p *partitionLog) string { return fmt.Sprint(p.topic, "/", p.partition) }
+
 func (l ledger) countSettled() int64 { return l.next - int64(len(l.open)) - l.countInTails() }
 
 // addPartitions adds each partition's backlog to totals, and sums them up in totals.Ready.
-func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *keyBacklog) error {
+func (b *Broker) addPartitions(ctx context.Context, totals *flow.Sample, q *keyBacklog) error {
 	var ready int64
 	ends := map[string]map[int32]int64{}
 	for _, p := range q.logs {
@@ -88,8 +101,11 @@ func (l logReader) estimateWaiting(ctx context.Context, p *partitionLog) (int64,
 
 // describePartition returns the numbers of one partition. Its Backlog is waiting plus the records that members are
 // working on.
-func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) optional.Partition {
-	out := optional.Partition{Name: fmt.Sprint(p.topic, "/", p.partition), Backlog: waiting, End: p.to}
+func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) flow.Partition {
+	out := flow.Partition{Name: partitionName(p), Backlog: waiting, End: p.to}
+	if !q.group.isShareGroup() { // there, several members read one partition
+		out.Owner = q.members.ownerOf(partitionID{p.topic, p.partition})
+	}
 	if _, committed := q.group.commits.Lookup(p.topic, p.partition); !committed && p.kind == appTopic {
 		return out
 	}
@@ -113,7 +129,7 @@ func (q *keyBacklog) describePartition(p *partitionLog, waiting int64) optional.
 //
 // Members forward those, and due retries, within the retry topic. That settles one record and writes another, which
 // is neither a success nor a failure.
-func (b *Broker) addCopies(ctx context.Context, totals *optional.Totals, q *backlog, own []string) error {
+func (b *Broker) addCopies(ctx context.Context, totals *flow.Sample, q *backlog, own []string) error {
 	for _, topic := range own {
 		logs, err := b.logs.list(ctx, topic)
 		if err != nil && !isMissingOrDenied(err) {

@@ -8,19 +8,18 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// ReadFlow counts a queue for holdfast queue, usually with one request. SQS counts neither consumers nor deleted messages.
-func (b *Broker) ReadFlow(ctx context.Context, queue string) (flow.Reading, error) {
+// ReadSettings describes how a queue is set up, usually with one request.
+func (b *Broker) ReadSettings(ctx context.Context, queue string) (flow.Settings, error) {
 	if err := b.checkOpen(); err != nil {
-		return flow.Reading{}, err
+		return flow.Settings{}, err
 	}
 	if serviceOf(queue) != "" {
-		return flow.Reading{Uncounted: "it is not a queue"}, nil
+		return flow.Settings{}, nil
 	}
 	attrs, _, err := b.queueAttributes(ctx, queue)
-	r := readingOf(attrs)
+	r := settingsOf(attrs)
 	if warning := describeHastyRedrive(attrs); warning != "" && b.hasDeadLetters(ctx, queue, attrs) {
 		r.Warnings = append(r.Warnings, warning)
 	}
@@ -49,17 +48,16 @@ func (b *Broker) hasDeadLetters(ctx context.Context, queue string, attrs map[str
 		return false
 	}
 	dead, _, err := b.queueAttributes(ctx, sibling(queue, arn[strings.LastIndexByte(arn, ':')+1:]))
-	return err == nil && readingOf(dead).Backlog() > 0
+	return err == nil && parseInt(dead[attrVisible])+parseInt(dead[attrHidden]) > 0
 }
 
-func readingOf(attrs map[string]string) flow.Reading {
+func settingsOf(attrs map[string]string) (r flow.Settings) {
 	inFlight := parseInt(attrs[attrHidden])
-	r := flow.Reading{Waiting: parseInt(attrs[attrVisible]), Delayed: parseInt(attrs[attrDelayed]), InFlight: optional.Counted(inFlight)}
 	if delay := parseInt(attrs[string(types.QueueAttributeNameDelaySeconds)]); delay > 0 {
-		r.Settings = append(r.Settings, fmt.Sprintf("it hides each new message for %d seconds (DelaySeconds)", delay))
+		r.Notes = append(r.Notes, fmt.Sprintf("it hides each new message for %d seconds (DelaySeconds)", delay))
 	}
 	if attrs[string(types.QueueAttributeNameContentBasedDeduplication)] == "true" {
-		r.Settings = append(r.Settings, "it drops a message with the same body as one of the last 5 minutes, unless the sender gives it a deduplication id (ContentBasedDeduplication)")
+		r.Notes = append(r.Notes, "it drops a message with the same body as one of the last 5 minutes, unless the sender gives it a deduplication id (ContentBasedDeduplication)")
 	}
 	if inFlight >= maxInFlight/10*9 && inFlight < maxInFlight { // at the limit, the survey has a finding
 		r.Warnings = append(r.Warnings, fmt.Sprintf("it is near the limit of %d messages in flight, at which SQS delivers no more", maxInFlight))

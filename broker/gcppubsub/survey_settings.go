@@ -16,18 +16,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 )
 
-// ReadFlow returns the settings that keep messages from a subscription's consumers, or bring them back.
-func (b *Broker) ReadFlow(ctx context.Context, queue string) (flow.Reading, error) {
+// ReadSettings returns the settings that keep messages from a subscription's consumers, or bring them back.
+func (b *Broker) ReadSettings(ctx context.Context, queue string) (flow.Settings, error) {
 	src, err := b.names.source(queue)
 	if err != nil {
-		return flow.Reading{}, err
+		return flow.Settings{}, err
 	}
 	c, err := b.connection(ctx)
 	if err != nil {
-		return flow.Reading{}, err
+		return flow.Settings{}, err
 	}
 	sub, err := c.sourceSubscription(ctx, src)
-	return flow.Reading{Uncounted: "Pub/Sub gives its counts only to Cloud Monitoring", Settings: describeDelivery(sub)}, err
+	return flow.Settings{Notes: describeDelivery(sub)}, err
 }
 
 func describeDelivery(sub *pubsubpb.Subscription) (lines []string) {

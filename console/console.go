@@ -125,7 +125,7 @@ type console struct {
 	auth            *authenticator
 	teams           *teams.Index                    // finds the team that owns a queue
 	cachedSpellings atomic.Pointer[loadedSpellings] // the names by which each queue is known
-	planEndedAt     atomic.Pointer[time.Time]       // the latest end of a plan that a page has seen, by the store's clock
+	counted         countedResults                  // see [route.atOneMoment]
 	notifier        *changeNotifier                 // tells open pages when to refresh
 	searches        runningSearches                 // those that users can follow and stop
 	reports         *reportReceiver                 // takes the reports of consumers

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -97,21 +96,5 @@ func TestTheTemplatesHaveNoLongLines(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func TestARepairedQueueIsNotToldToReplay(t *testing.T) {
-	t.Parallel()
-	replayed := &failures.Plan{Stage: failures.Finished}
-	replayed.Total = 3
-	replayed.Fates = map[failures.State]int64{failures.Done: 3}
-	replayed.MadeAt = time.Now()
-	for sinceReplay, want := range map[time.Duration]string{-time.Minute: "no failed messages left", time.Minute: "Find the cause"} {
-		page := queuePage{Plans: []planPage{{Plan: replayed}}}
-		page.Status = queuestate.Status{State: queuestate.Failing, NewDeadLetters: true, Due: true, Watched: true, Advice: "Find the cause"}
-		page.FailedParts.LastNewAt = replayed.MadeAt.Add(sinceReplay)
-		if got := renderMain(t, "queue", page); !strings.Contains(got, want) || strings.Contains(got, "no failed") == (sinceReplay > 0) {
-			t.Errorf("want %q in %s", want, got)
-		}
 	}
 }

@@ -95,6 +95,7 @@ func (s heldSite) wantCountsOfAPI(path string, stored, held, notRead int64) {
 
 func TestEachListHasTheHeldMessages(t *testing.T) {
 	s := newHeldSite(t, 39, false, noTaxRate)
+	s.want("reader", "queues.csv", ",state,all", ",orders,1,", ",40 ")
 	group := broker.Fingerprint(noTaxRate)
 	for _, f := range []string{"", "queue:orders", "group:" + group, "tax"} {
 		s.want("reader", "failures?q="+f, "1 group, with 40 messages")

@@ -133,7 +133,7 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 		return nil, err
 	}
 	return streamCSVWithStoreGaps(rc, "queues.csv", func(w *csvlist.Writer) error {
-		w.Header("broker", "queue", "failed", "oldest", "held", "ready", "consumers", "releases", "trouble", "state")
+		w.Header("broker", "queue", "failed", "oldest", "held", "ready", "consumers", "releases", "trouble", "state", "all")
 		for _, warning := range page.Warnings {
 			w.AddGap(warning)
 		}
@@ -146,7 +146,7 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 				state = q.Status.State
 			}
 			err := w.Row(q.Broker, q.Name, q.Waiting, q.Oldest, q.Hold.Held, ifKnown(q.Ready), ifKnown(q.Consumers),
-				strings.Join(q.Releases, ", "), q.Trouble, string(state))
+				strings.Join(q.Releases, ", "), q.Trouble, string(state), ifKnown(q.Failed))
 			if err != nil {
 				return err
 			}

@@ -324,7 +324,7 @@ func (page *overviewPage) headlineOf(inc incident.Incident) *headline {
 	case inc.IsWave() && inc.MayBeLive:
 		title = "{queue} may be getting dead letters"
 	case inc.IsWave():
-		title = "{queue} gets new dead letters"
+		title = "{queue} has had new dead letters"
 	case inc.MayBeLive:
 		title = "{queue} has {messages}, and its name suggests failures"
 	}

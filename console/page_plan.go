@@ -454,8 +454,8 @@ const (
 // recentPlans returns the cards for a page. Of the plans for which concerns is true, it takes the open ones. It takes
 // one that has just ended only if no newer plan has a card.
 //
-// It also drops the cached counts of held messages when it first sees that a plan has ended. That plan may have
-// replayed them. So call it before the page counts them, or the page would offer them again.
+// It also has the queues counted anew if a plan has a new result. So call it before the page counts held messages, or
+// the page would offer those again that the plan has replayed.
 func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
 	newest, err := rc.scopedStore.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {
@@ -467,14 +467,8 @@ func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Pla
 		if concerns(p) && deservesCard && !isBeingMade && len(shown) < maxShownPlans {
 			shown = append(shown, planPage{Plan: p, Outcomes: planOutcomes(p)})
 		}
-		if !hasRecentResult {
-			continue
-		}
-		if rc.isNewPlanEnd(p) {
-			rc.pollAfterMove()
-			rc.heldReads.Forget()
-		}
 	}
+	rc.countAfter(resultsOf(newest.Items))
 	return shown, err
 }
 

@@ -69,18 +69,6 @@ func (page queuePage) LeadsWithFailures() bool {
 	return page.State == queuestate.Failing || !hasUrgentState
 }
 
-// IsRepaired reports whether a successful replay has taken all the queue's dead letters, although its state is still
-// "failing". That state lasts for some minutes after the last new dead letter.
-func (page queuePage) IsRepaired() bool {
-	isEmpty := page.AllFailed == 0 && !page.FailedAtLeast
-	failsByDeadLetters := page.State == queuestate.Failing && page.NewDeadLetters
-	if !isEmpty || !failsByDeadLetters || len(page.Plans) == 0 {
-		return false
-	}
-	newest := page.Plans[0] // its tone is "good" once all its messages are done
-	return newest.Tone() == "good" && newest.Plan.MadeAt.After(page.FailedParts.LastNewAt)
-}
-
 // CountsFailedMessages reports whether the state's Reason is itself a count of failed messages. If the heading has
 // their total, the page then leaves the Reason out.
 func (page queuePage) CountsFailedMessages() bool { return countsFailedMessages(&page.Status) }
@@ -111,7 +99,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	source := rc.params.source()
 	page.Hours = min(cmp.Or(rc.params.number("hours"), 1), int64(queuestate.HistoryLength.Hours()))
 	chartLength := time.Duration(page.Hours) * time.Hour
-	status, err := rc.scopedStore.Status(rc.ctx)
+	status, err := rc.statusAfterPoll()
 	if err != nil {
 		return page, err
 	}
@@ -120,7 +108,6 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 			return page, err
 		}
 	}
-	rc.askForPoll(rc.ctx, maxRecordAge, pollWait)
 	listed := rc.listQueues(status.Backlogs, rc.scopedStore)
 	survey := rc.survey(listed)
 	page.Detail, err = rc.scopedStore.SourceQueues().Detail(rc.ctx, survey, source, chartLength)

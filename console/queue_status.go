@@ -56,13 +56,6 @@ func (rc *requestContext) pollAfterMove() {
 	rc.askForPoll(rc.ctx, 0, pollWaitAfterMove)
 }
 
-// isNewPlanEnd reports whether the plan has ended, and later than any that a page has seen before.
-func (c *console) isNewPlanEnd(plan *failures.Plan) bool {
-	last := c.planEndedAt.Load()
-	isNew := plan.Stage.Final() && (last == nil || plan.ChangedAt.After(*last))
-	return isNew && c.planEndedAt.CompareAndSwap(last, new(plan.ChangedAt))
-}
-
 // holdStatus describes the held messages of one queue. Error, Since, Lap and Returns are about one of the oldest.
 type holdStatus struct {
 	Held    int64     `json:"held"`
@@ -167,6 +160,9 @@ func (q *queueStatus) takeState(state *queuestate.Status) {
 	q.AnsweredAt = state.AnsweredAt
 	q.BrakedBy = state.BrakedBy
 	q.Findings = findings.Explain(q.Findings, state.Restraint())
+	if state.Failed == 0 { // the doctor's count of failed messages may be older than a replay
+		q.Findings = slices.DeleteFunc(slices.Clone(q.Findings), func(f doctor.Finding) bool { return f.ID == "HF027" || f.ID == "HF128" })
+	}
 	hold := state.Hold
 	q.Hold = holdStatus{
 		Held:  max(hold.Messages, state.Held, state.HeldAfterLastAttempt()),

@@ -70,7 +70,7 @@ func (r route) maxBody() int64 {
 }
 
 // newRoute returns a route that serves both a browser and the API. pattern is a method and a path, as in "GET /plans".
-// The methods below adjust the route, as do [route.stoppable] and [route.inOneSnapshot].
+// The methods below adjust the route, as do [route.stoppable], [route.atOneMoment] and [route.inOneSnapshot].
 func newRoute[T any](pattern string, role Role, run func(*requestContext) (T, error), summary string, params ...string) route {
 	method, path, _ := strings.Cut(pattern, " /")
 	return route{
@@ -96,9 +96,9 @@ func messageRoutes() []route {
 	planParams := append([]string{"kind", "q", "number", "limit", "change", "include_held", "accept_wrappers"}, planOptions...)
 	editParams := append([]string{"body", "key", "set", "remove"}, planOptions...)
 	return []route{
-		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
+		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview").atOneMoment(),
 		newRoute("GET /status", Reader, showStatus, "The store's counters, queues and open plans").onlyAPI(),
-		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").stoppable(),
+		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").atOneMoment().stoppable(),
 		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q", "unstored").stoppable(),
 		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", listParams...).withPage("failure").inOneSnapshot().stoppable(),
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "previous_note", "link", "resolved", "mute", "team", "why"),
@@ -155,9 +155,9 @@ func messageRoutes() []route {
 
 func queueRoutes() []route {
 	return []route{
-		newRoute("GET /queues", Reader, showQueues, "The queues, their consumers and their failures").withPage("queues"),
-		newRoute("GET /queues.csv", Reader, queuesCSV, "All queues as CSV"),
-		newRoute("GET /queue", Reader, showQueue, "One queue: its state, its replicas and its history", "broker", "queue", "hours").withPage("queue"),
+		newRoute("GET /queues", Reader, showQueues, "The queues, their consumers and their failures").withPage("queues").atOneMoment(),
+		newRoute("GET /queues.csv", Reader, queuesCSV, "All queues as CSV").atOneMoment(),
+		newRoute("GET /queue", Reader, showQueue, "One queue: its state, its replicas and its history", "broker", "queue", "hours").withPage("queue").atOneMoment(),
 		newRoute("POST /queue/pause", Operator, steerQueue(queuestate.Pause), "Pause the consumers of a queue", "broker", "queue", "why", "accept_risk"),
 		newRoute("POST /queue/resume", Operator, steerQueue(queuestate.Resume), "End that pause", "broker", "queue", "why"),
 		newRoute("POST /queue/limit", Operator, steerQueue(queuestate.Limit), "Limit the rate of all its consumers together", "broker", "queue", "rate", "why"),
@@ -174,7 +174,7 @@ func queueRoutes() []route {
 		newRoute("POST /queue/park", Operator, parkByHand, "Park such messages; see parked, must_stop and refusal in the result",
 			"broker", "queue", "suspect", "count", "wait", "side_effects", "accept_risk", "why").withPage("park"),
 		newRoute("POST /consumers", Operator, receiveReport, "For consumers, also with the role reporter: report, and get the queue's settings").forReports(),
-		newRoute("GET /outages", Reader, showOutages, "Held messages, and queues that nobody consumes").withPage("outages"),
+		newRoute("GET /outages", Reader, showOutages, "Held messages, and queues that nobody consumes").withPage("outages").atOneMoment(),
 		newRoute("POST /outages/resume", Operator, resumeHold, "End a hold early", "broker", "queue", "why", "accept_risk"),
 	}
 }

@@ -27,12 +27,19 @@ type snapshot struct {
 
 // loadSnapshot returns a snapshot of all the user's queues, and the store's status from which it is built.
 func (rc *requestContext) loadSnapshot() (*snapshot, failures.Status, error) {
-	status, err := rc.scopedStore.Status(rc.ctx)
+	status, err := rc.statusAfterPoll()
 	if err != nil {
 		return nil, status, err
 	}
 	s, err := newSnapshot(rc, &status, rc.listQueues(status.Backlogs, rc.scopedStore))
 	return s, status, err
+}
+
+// statusAfterPoll returns the store's status. It first waits for a poll that is due, so that this wait does not come
+// between the status and the page's other numbers.
+func (rc *requestContext) statusAfterPoll() (failures.Status, error) {
+	rc.askForPoll(rc.ctx, maxRecordAge, pollWait)
+	return rc.scopedStore.Status(rc.ctx)
 }
 
 // snapshotOfQueue returns a snapshot with only the queue in which one message has failed, for the advice on that
@@ -42,6 +49,7 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 		s := &snapshot{storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
 		return s, s.loadAdvisor(rc, status)
 	}
+	rc.askForPoll(rc.ctx, maxRecordAge, pollWait)
 	ofQueue := rc.scopedStore.WithinSources(func(source failures.Source) bool { return source.Broker == m.Broker && source.Queue == m.Queue })
 	// The empty backlog lists the queue, even if it is not a known source queue.
 	return newSnapshot(rc, status, rc.listQueues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, ofQueue), m.Queue)
@@ -51,7 +59,6 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 // names.
 func newSnapshot(rc *requestContext, status *failures.Status, listed []queueStatus, names ...string) (*snapshot, error) {
 	s := &snapshot{queues: listed, storedFailures: rc.failedInStore(status.Backlogs), policy: status.Policy}
-	rc.askForPoll(rc.ctx, maxRecordAge, pollWait)
 	if err := s.loadStates(rc, status, names); err != nil {
 		return nil, err
 	}

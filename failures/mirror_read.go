@@ -461,6 +461,7 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	linked := m.store.db
 	linked.serverDB = &s.store.db
 	m.store = storeOn(linked)
+	s.incidents.mirror = m
 	if m.Temporary() { // it has no alarms, so nothing is read for them
 		return m, m.store, m.prepareFirstRead(ctx)
 	}

@@ -25,6 +25,7 @@ type incidentWatcher struct {
 
 	pollBrokers func(context.Context, []incident.Source) incident.Survey // from [Server.WatchQueues]; may be nil
 	pace        *pollPace
+	mirror      *Mirror // from [Server.NewMirror]; may be nil
 
 	// watchQueues stores these. Each is nil until then.
 	sourcesWithFailures atomic.Pointer[[]incident.Source]        // see [sourcesOfFailures]
@@ -141,12 +142,13 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 // poll must ask about. If seen is nil, there was no poll, and it stores nothing. isFirst says that this is the first
 // poll that any broker has answered.
 func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (sources sourceRecords, isFirst bool, err error) {
+	plansOnCopy := w.plansOnCopy(ctx)
 	err = w.db.writeWithLock(ctx, failuredb.LockSources, "recording the states of queues", func(t *tx) error {
 		now := w.clock(t)
 		sources = loadSources(t, now)
 		if seen != nil {
 			hadAnswers := sources.haveAnswers()
-			minutes := sources.observe(t, *seen, now)
+			minutes := sources.observe(t, *seen, plansOnCopy, now)
 			sources.save(t, minutes, now)
 			isFirst = !hadAnswers && sources.haveAnswers()
 		}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
@@ -125,8 +126,9 @@ func compareSources(a, b incident.Source) int {
 }
 
 // observe adds a poll to the records. It returns a row for the table source_minutes for each queue whose minute of
-// history has ended.
-func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (minutes [][]any) {
+// history has ended. plansOnCopy are those of the server's [Mirror].
+func (all sourceRecords) observe(t *tx, seen incident.Survey, plansOnCopy []*planRecord, now time.Time) (minutes [][]any) {
+	plans := sync.OnceValue(func() []*planRecord { return append(latestPlans(t), plansOnCopy...) })
 	deadLetters := countDeadLetters(t, all, seen.Listings)
 	for source, q := range all {
 		// A server that starts while its broker is down finds no queues, so its poll has none. Record the outage for
@@ -141,6 +143,9 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 		q := all.of(polled.Source)
 		polled.Error = sanitize(polled.Error, maxNote)
 		polled.DeadLetters = deadLetters.of(q, polled.IsNew)
+		if since := q.Track.WaveSince(); !since.IsZero() {
+			polled.DeadLetters.Replays = replaysTo(q.Source, since, plans())
+		}
 		minute := q.Observe(polled, deadLetters.stored[polled.Source].Messages, now)
 		if !minute.IsEmpty() {
 			minutes = append(minutes, []any{microsOf(minute.At), minute.Done, minute.Failed, minute.Backlog, polled.Queue, polled.Broker, sanitize(minute.Release, maxName)})

@@ -33,6 +33,17 @@ func (s *Site) pollQueues(ctx context.Context, maxAge time.Duration) {
 	s.Server.PollQueues(ctx, maxAge)
 }
 
+// recountAfterMove counts the failure queues again if messages were moved. The poll that begins now would otherwise put
+// their old counts beside its new ones. It does not where requests are billed.
+func (s *Site) recountAfterMove(ctx context.Context, b *siteBroker) {
+	if !b.watch.demand.moved.Load() || b.watch.billed {
+		return
+	}
+	if mirror := s.Service.mirror; mirror == nil || mirror.Mirror == nil || !mirror.Status().Reading { // a read hides messages from a count
+		b.finder.recount(ctx, DefaultTimeout)
+	}
+}
+
 // joinsPoll reports whether the watch takes part in the poll that begins now.
 func (w *queueWatch) joinsPoll() bool {
 	moved := w.demand.moved.Swap(false)

@@ -126,6 +126,7 @@ func (s *Site) pollWatches(ctx context.Context, failed []incident.Source) incide
 	hosts := map[string]string{}
 	for _, b := range s.brokers {
 		hosts[b.Name] = b.watch.host
+		s.recountAfterMove(ctx, b)
 		if b.watch.joinsPoll() {
 			b.watch.connectionLost = cannotConnect(s.Server, b.Name)
 			due = append(due, b.watch)

@@ -89,6 +89,18 @@ type ShortFinding struct{ ID, Severity, Subject, Summary string }
 type DeadLetters struct {
 	Counts   []LetterCount
 	Complete bool // if not, the queue may have dead-letter queues that Counts lacks
+	Replays  Replays
+}
+
+// Replays sums up the replays to a queue since its current run of new dead letters began. It is zero without such a run.
+type Replays struct {
+	Sent       int64
+	Unreported int64     // the part of Sent that has had time to fail again, and on which no consumer has reported
+	LastAt     time.Time // when the last replay ended
+
+	// Inconclusive says that they show no repair: one may still fail, the last has failed, or some of the queue's messages
+	// were discarded, edited or sent elsewhere.
+	Inconclusive bool
 }
 
 // AreCounted reports whether the poll says anything about dead letters: it has a count, or knows that there is nothing

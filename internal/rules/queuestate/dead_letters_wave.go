@@ -49,6 +49,13 @@ type wave struct {
 
 	BusyAt time.Time `json:",omitzero"`  // when dead letters last came faster than Peak/ebbFactor
 	Done   []arrival `json:",omitempty"` // the queue's finished messages within waveWindow
+
+	// DoneSinceLast counts the queue's finished messages since the poll of the last dead letter.
+	DoneSinceLast int64 `json:",omitempty"`
+
+	// Repaired says that a replay has ended the wave: see wave_repair.go. Unreported says that no consumer has confirmed
+	// the success of some of its messages.
+	Repaired, Unreported bool `json:",omitempty"`
 }
 
 func (w *wave) isOn() bool { return !w.Since.IsZero() && w.EndedAt.IsZero() }
@@ -79,6 +86,10 @@ func (h *deadLetterHistory) follow(added int64, places []string, done int64, now
 	}
 	if w := &h.Wave; w.isOn() && done > 0 {
 		w.Done = append(w.Done, arrival{now.Unix(), done})
+		w.DoneSinceLast += done
+	}
+	if added > 0 {
+		h.Wave.DoneSinceLast = 0
 	}
 	h.Wave.Done = youngerThan(h.Wave.Done, waveWindow, now)
 	h.endWave(successesAreCounted, now)
@@ -92,7 +103,7 @@ func (h *deadLetterHistory) addToWave(added int64, places []string, successesAre
 	case w.isOn():
 		w.Count += added
 	case h.withinWindow() > h.Usual, successesAreCounted && h.exceedsTrickleShare(): // too many, by number or by share
-		*w = wave{Since: now, Count: h.withinWindow()}
+		w.begin(h.withinWindow(), now)
 	default:
 		return
 	}

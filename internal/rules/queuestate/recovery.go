@@ -146,7 +146,7 @@ const onlyFailuresText = "Messages become dead letters. Nothing says whether oth
 func (q *Queue) onlyFailuresShow(now time.Time) bool {
 	t := &q.Track
 	countersLackSuccesses := t.Baseline != nil && !t.countsAcknowledgements()
-	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < recentActivity
+	hasRecentDeadLetters := now.Sub(t.DeadLetterAt) < recentActivity && !t.DeadLetterHistory.isRepaired()
 	return countersLackSuccesses && len(q.Replicas.reporting()) == 0 && hasRecentDeadLetters
 }
 

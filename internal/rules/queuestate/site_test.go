@@ -40,6 +40,7 @@ type site struct {
 	letters            int64 // in its dead-letter queue
 	lettersLimit       int64
 	lettersUncounted   bool
+	replays            incident.Replays
 	isNew, delaysTasks bool
 	rules              plainRules
 
@@ -104,6 +105,7 @@ func (s *site) look(snapshot flow.Sample, age time.Duration) {
 	if s.lettersUncounted {
 		seen.DeadLetters = incident.DeadLetters{}
 	}
+	seen.DeadLetters.Replays = s.replays
 	if s.uncounted {
 		seen.Totals = nil
 	}

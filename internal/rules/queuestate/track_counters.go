@@ -24,6 +24,7 @@ func (q *Queue) advanceCounters(seen incident.Queue, deadLetters, sizeBefore int
 		missingBriefly := seen.Totals == nil && now.Sub(last.At) <= maxPollGap
 		hardlyNewer := countedAt.Sub(last.At) < minPollGap && !t.isBrief
 		if missingBriefly || hardlyNewer {
+			last.lowerGauges(seen)
 			return step{} // a later poll is compared with last
 		}
 	}

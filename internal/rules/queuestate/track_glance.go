@@ -96,3 +96,12 @@ func (t *Track) subtractReturned(held int64) {
 		t.Baseline.DelayedOrHeld = max(t.Baseline.DelayedOrHeld-returned, 0)
 	}
 }
+
+// lowerGauges takes a poll that is too soon to replace b, such as the one after a replay. The ready and the held messages
+// come from that poll. So b must not keep those that have left since, or they would pass for retries or a backlog.
+func (b *baseline) lowerGauges(seen incident.Queue) {
+	if seen.Totals != nil {
+		b.DelayedOrHeld = min(b.DelayedOrHeld, seen.Totals.DelayedOrHeld)
+		b.Unsettled = min(b.Unsettled, seen.Totals.Unsettled)
+	}
+}

@@ -55,6 +55,7 @@ func (q *Queue) Observe(seen incident.Queue, inStore int64, now time.Time) (ende
 	newDeadLetters += t.uncountedDeadLetters(byCounters, now)
 	if newDeadLetters > 0 || t.pollCountedDeadLetters(seen) {
 		t.DeadLetterHistory.follow(newDeadLetters, deadLetterPlaces, q.successesSinceLastPoll(byCounters, byReports), now)
+		q.endRepairedWave(seen.DeadLetters, now)
 	}
 
 	// Judge the queue, and record the result.

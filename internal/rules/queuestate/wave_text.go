@@ -40,6 +40,9 @@ func (h *deadLetterHistory) describeBriefly() string {
 	if h.firstFullQueue() != "" {
 		return h.describeFull()
 	}
+	if h.noneWaits() {
+		return "It has had new " + h.noun() + "s, and none waits any more"
+	}
 	return "It gets new " + h.noun() + "s"
 }
 
@@ -77,7 +80,12 @@ func (h *deadLetterHistory) describeEnd() string {
 		return ""
 	}
 	text := "No new " + h.noun() + "s come"
-	if h.CountedAt.Sub(h.LastAt) < waveWindow {
+	switch {
+	case h.isRepaired() && h.Wave.Unreported:
+		text = "The replayed messages have left the queue without a new failure, but no consumer has reported on them"
+	case h.isRepaired():
+		text = "The replayed messages are done"
+	case h.CountedAt.Sub(h.LastAt) < waveWindow:
 		text = "New " + h.noun() + "s only trickle in"
 	}
 	text += ". " + h.describeWaiting()
@@ -87,14 +95,19 @@ func (h *deadLetterHistory) describeEnd() string {
 	return text
 }
 
-// advice says what to do about a wave that may be live work. Otherwise it is empty, and the usual advice applies, which
-// is a replay.
+// advice says what to do about a wave that may be live work, or has nothing left to replay. Otherwise it is empty, and
+// the usual advice applies, which is a replay.
 func (h *deadLetterHistory) advice() string {
-	if !h.waveMayBeLive() {
-		return ""
+	switch {
+	case h.waveMayBeLive():
+		return "If they have failed, find the cause. If they are live work, list " + joinPlaces(h.Wave.Places) + " under ignore in the file of serve"
+	case h.noneWaits():
+		return "Make sure that the cause is fixed. The alarm ends once no more have failed for some minutes"
 	}
-	return "If they have failed, find the cause. If they are live work, list " + joinPlaces(h.Wave.Places) + " under ignore in the file of serve"
+	return ""
 }
+
+func (h *deadLetterHistory) noneWaits() bool { return len(h.placesWithMessages()) == 0 }
 
 // noun is what the texts call the messages of the wave. They are not called dead letters if some may be live work.
 func (h *deadLetterHistory) noun() string {

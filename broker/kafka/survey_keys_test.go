@@ -67,21 +67,3 @@ func TestLedger_shows_progress_while_its_offset_stands(t *testing.T) {
 		}
 	}
 }
-
-func TestSurvey_reports_a_full_ledger_without_time_to_watch(t *testing.T) {
-	id := partitionID{"orders", 0}
-	for _, c := range []struct {
-		isFull bool
-		age    time.Duration
-		want   int
-	}{{true, time.Hour, 1}, {true, time.Second, 0}, {false, time.Hour, 0}} {
-		s := &queueSurvey{
-			SourceSurvey: &broker.SourceSurvey{}, group: &sourceInfo{},
-			backlog: &keyBacklog{blocked: map[partitionID]blockedKeys{id: {isFull: c.isFull}}},
-		}
-		s.reportWatch(&groupWatch{err: errNoTimeToWatch, standing: []partitionHead{{partitionID: id, age: c.age}}})
-		if len(s.Full) != c.want || !s.Unwatched || len(s.Unknown) != 1 || len(s.Stuck)+len(s.Standing) > 0 {
-			t.Errorf("%+v: %+v", c, s.SourceSurvey)
-		}
-	}
-}

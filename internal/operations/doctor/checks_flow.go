@@ -74,13 +74,21 @@ func (f *Facts) judgeVHost(v *vhost) {
 		j.Diagnosis = queuestate.Watched{Queue: name, Watch: watch, MayHoldDelayedTasks: withDelayedTasks[name]}.Diagnose()
 		j.adjust = func(finding *Finding) { f.addRabbitMQFacts(finding, j.Problem, v, v.byName[name]) }
 		isRestarting := j.Problem == queuestate.Unconsumed && j.Certainty == queuestate.Possible
-		isMinor := j.Problem == queuestate.Slow && !j.Grows
+		isMinor := j.Problem == queuestate.Slow && !j.Grows || j.mayBeOneSlowCall()
 		onlyWaitsForItsJob := v.roles[name] == RoleFetched && len(watch.Samples) < 2
 		if !isRestarting && !isMinor && !onlyWaitsForItsJob && !f.Loops[Head{v.name, name}].Sure {
 			j.CheckID = flowChecks[j.Problem].onRabbitMQ
 		}
 		f.judged[Head{v.name, name}] = j
 	}
+}
+
+// mayBeOneSlowCall is true for a standstill that is only possible, and has kept no message from being delivered. Any
+// handler that takes longer than the watch shows that, so it is a remark and no finding.
+func (j *Judged) mayBeOneSlowCall() bool {
+	first, last := j.Watch.First(), j.Watch.Last()
+	keepsOthersWaiting := first.Ready.Or(0) > 0 && last.Ready.Or(0) > 0 && first.Delivered == last.Delivered
+	return j.Problem == queuestate.Standstill && j.Certainty == queuestate.Possible && !keepsOthersWaiting && last.Clients.Unheard == 0
 }
 
 // judgeSource judges a queue of another broker than RabbitMQ. There, a remark is no finding.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -48,9 +50,7 @@ var otherBrokerFaults = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	},
 	"HF132": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Oldest = 6 * day },
 	"HF133": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Expires = time.Hour },
-	"HF135": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Stuck = []string{"partition 2 stays at offset 7"} },
 	"HF136": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Unread = "no member reads its copies" },
-	"HF137": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Looping = "1 message unacknowledged" },
 	"HF138": func(v *broker.Survey, _ *broker.SourceSurvey) { v.DeadLetters = map[string]int{"DLQ": 3} },
 	"HF139": func(v *broker.Survey, s *broker.SourceSurvey) {
 		v.RedrivePolicies, v.AvoidsLimit = true, true
@@ -60,6 +60,51 @@ var otherBrokerFaults = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	"HF134": func(v *broker.Survey, _ *broker.SourceSurvey) {
 		v.Trouble = []string{"stream ORDERS: it has no leader"}
 	},
+}
+
+// watchedFaults are the faults that only a watch shows.
+var watchedFaults = map[string]func(*Facts){
+	"HF135": func(f *Facts) { watchPartition(f, 11, time.Hour, false) },
+	"HF137": func(f *Facts) {
+		watchFirstSource(f, 11, flow.Sample{
+			Ready: optional.Counted(0), Mark: optional.Counted(7), Unsettled: 1, Repeating: 1, Rounds: 12,
+			Setup: flow.Setup{Timeout: 30 * time.Second, TimeoutName: "AckWait"},
+		})
+	},
+}
+
+// watchFirstSource repeats a sample once a second.
+func watchFirstSource(f *Facts, samples int, sample flow.Sample) {
+	var w flow.Watch
+	for second := range samples {
+		sample.TakenAt = now.Add(time.Duration(second) * time.Second)
+		w.Samples = append(w.Samples, sample)
+	}
+	f.Broker.Watches = map[string]flow.Watch{f.Broker.Survey.Sources[0].Queue: w}
+}
+
+// watchPartition gives the first source a partition that stays at a record of some age.
+func watchPartition(f *Facts, samples int, age time.Duration, isFull bool) {
+	at := optional.Counted(5)
+	f.Broker.Survey.Sources[0].PartitionAges = map[string]time.Duration{"orders/0": age}
+	watchFirstSource(f, samples, flow.Sample{
+		Ready: optional.Counted(3), Consumers: optional.Counted(1), Finished: at, ReadyHasUnsettled: true,
+		Partitions: []flow.Partition{{Name: "orders/0", Owner: "a", Backlog: 3, End: 8, Offset: at, Finished: at, IsFull: isFull}},
+	})
+}
+
+func TestAFullLedgerIsFoundWithoutTimeToWatch(t *testing.T) {
+	for _, c := range []struct {
+		isFull bool
+		age    time.Duration
+		want   int
+	}{{true, time.Hour, 1}, {true, time.Second, 0}, {false, time.Hour, 0}} {
+		f := healthyOtherBroker()
+		watchPartition(f, 1, c.age, c.isFull)
+		if found := Examine(f).Findings; len(found) != c.want || c.want > 0 && (found[0].ID != "HF135" || found[0].Severity != Error) {
+			t.Errorf("%+v: %+v", c, found)
+		}
+	}
 }
 
 func TestAHealthyOtherBrokerGivesNoFinding(t *testing.T) {
@@ -72,13 +117,15 @@ func TestAHealthyOtherBrokerGivesNoFinding(t *testing.T) {
 func TestEveryFaultOfOtherBrokersIsFoundByOneCheck(t *testing.T) {
 	for _, c := range brokerChecks {
 		t.Run(c.ID, func(t *testing.T) {
-			seed := otherBrokerFaults[c.ID]
-			if seed == nil {
+			f := healthyOtherBroker()
+			switch survey := &f.Broker.Survey; {
+			case otherBrokerFaults[c.ID] != nil:
+				otherBrokerFaults[c.ID](survey, &survey.Sources[0])
+			case watchedFaults[c.ID] != nil:
+				watchedFaults[c.ID](f)
+			default:
 				t.Fatal("no fault shows that it finds anything")
 			}
-			f := healthyOtherBroker()
-			survey := &f.Broker.Survey
-			seed(survey, &survey.Sources[0])
 			found := Examine(f).Findings
 			if len(found) != 1 || found[0].ID != c.ID {
 				t.Fatalf("want one of %s: %+v", c.ID, found)

@@ -190,6 +190,7 @@ var faults = map[string]func(f *Facts){
 	"HF011": func(f *Facts) { reject(f, 160) },
 	"HF020": func(f *Facts) {
 		named(f.RabbitMQ, "orders").Consumers, named(f.Before, "orders").Consumers = 0, 0
+		named(f.RabbitMQ, "orders").Totals = named(f.Before, "orders").Totals
 		f.RabbitMQ.Consumers = nil
 	},
 	"HF022": func(f *Facts) { makeStalled(f, 10) },
@@ -208,7 +209,10 @@ var faults = map[string]func(f *Facts){
 		}
 		f.RabbitMQ.Consumers = append(f.RabbitMQ.Consumers, management.Consumer{VHost: "/", Queue: "orders", Tag: "u", Channel: "c3 (1)", Prefetch: 10, Ack: true})
 	},
-	"HF045": func(f *Facts) { named(f.RabbitMQ, "orders").Messages = 1000 },
+	"HF045": func(f *Facts) {
+		q := named(f.RabbitMQ, "orders")
+		q.Ready, q.Messages = 999, 1000
+	},
 	"HF047": func(f *Facts) {
 		q := named(f.RabbitMQ, "orders")
 		q.Ready, q.Effective = 10, management.Arguments{"max-length": 10.0}

@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/broker"
 )
 
 // remedyOf returns the whole remedy of one check.
@@ -46,21 +44,19 @@ func TestRemedy_fits_what_RabbitMQ_shows(t *testing.T) {
 			used := queue(f.RabbitMQ, "mails", nil)
 			used.Consumers, used.Totals.Published = 1, 5
 		}, `might be "celery", where`, "mails"},
-		"a full prefetch, and never an ack": {"HF022", func(f *Facts) { holdWithoutAck(f, 10) }, "batches that are larger than its prefetch", "Restart these"},
-		"room in the prefetch":              {"HF022", func(f *Facts) { holdWithoutAck(f, 4) }, "Restart these", "prefetch"},
-		"no acknowledgement":                {"HF037", neverAcknowledge, "Restart them only after that", "no prefetch"},
+		"a full prefetch, and never an ack": {"HF022", func(f *Facts) { holdWithoutAck(f, 10) }, "batches that are larger than its prefetch", "Restart its"},
+		"room in the prefetch":              {"HF022", func(f *Facts) { holdWithoutAck(f, 4) }, "restart it if a handler hangs", "prefetch"},
+		"no acknowledgement":                {"HF037", neverAcknowledge, "Check that their code acknowledges each message. After a restart", "set a prefetch"},
 		"and no prefetch": {"HF037", func(f *Facts) {
 			neverAcknowledge(f)
 			f.RabbitMQ.Consumers[0].Prefetch = 0
-		}, "They have no prefetch", "If they have"},
-		"a backlog in the queue": {"HF045", func(f *Facts) {
-			faults["HF045"](f)
-			named(f.RabbitMQ, "orders").Ready = 990
-		}, "Start more consumers", "prefetch"},
+		}, "set a prefetch", "If they have"},
+		"a backlog in the queue": {"HF045", faults["HF045"], "Add consumers", "prefetch"},
 		"a backlog in the consumers": {"HF045", func(f *Facts) {
 			faults["HF045"](f)
-			named(f.RabbitMQ, "orders").Unacked = 990
-		}, "small prefetch", "Start more consumers"},
+			q := named(f.RabbitMQ, "orders")
+			q.Ready, q.Unacked = 10, 990
+		}, "small prefetch", "Add consumers"},
 		"a loop": {"HF038", faults["HF038"], "holdfast park orders", "cannot park"},
 		"a loop that park refuses": {"HF038", func(f *Facts) {
 			faults["HF038"](f)
@@ -89,9 +85,9 @@ func TestRemedy_on_SQS_begins_with_the_missing_delete(t *testing.T) {
 
 func TestAStandingPartition_is_reported_and_is_no_finding(t *testing.T) {
 	f := healthyOtherBroker()
-	f.Broker.Survey.Sources = append(f.Broker.Survey.Sources, broker.SourceSurvey{Queue: "visits/sink", Consumers: 1, Standing: []string{"partition 0 stays at offset 5"}})
+	watchPartition(f, 11, time.Minute, false)
 	report := Examine(f)
-	if report.Worst() != 0 || !slices.Equal(report.Standing, []string{`queue "visits/sink": partition 0 stays at offset 5`}) {
+	if report.Worst() != 0 || len(report.Standing) != 1 || !strings.Contains(report.Standing[0], "partition orders/0 stays at offset 5") {
 		t.Errorf("the report is %+v", report)
 	}
 }

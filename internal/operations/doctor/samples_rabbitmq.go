@@ -179,7 +179,7 @@ func (f *Facts) watchesOf(v *vhost) map[string]flow.Watch {
 			continue
 		}
 		var watch flow.Watch
-		if first := earlier[q.Name]; first != nil && !before.Brief && !q.Brief {
+		if first := earlier[q.Name]; first != nil && canCompareCounters(before, q) {
 			if !first.Finished.Known() && latest[q.Name].Finished.Known() && before.Totals.Delivered == 0 {
 				first.Finished = optional.Counted(0) // its first delivery has come in between
 			}
@@ -190,6 +190,12 @@ func (f *Facts) watchesOf(v *vhost) map[string]flow.Watch {
 		watches[q.Name] = watch
 	}
 	return watches
+}
+
+// canCompareCounters is false without statistics, and if a restarted node counts the work of present consumers from 0 again.
+func canCompareCounters(before, now *management.Queue) bool {
+	countsAnew := now.Consumers > 0 && now.Totals.Finished() < before.Totals.Finished()
+	return !before.Brief && !now.Brief && !countsAnew
 }
 
 func withDepth(sample *flow.Sample, q *management.Queue) flow.Sample {

@@ -45,13 +45,13 @@ func newTimedOutRabbit() rabbit {
 
 func TestForQueue_says_that_no_consumer_is_active(t *testing.T) {
 	r := newTimedOutRabbit()
-	wantWords(t, r.report(), "have been given no message", "hold 0")
+	wantWords(t, r.report(), "have been given none", "hold 0")
 	r.makeSingleActive()
 	r.now.Consumers[0].Active, r.now.Consumers[1].Active = false, false
 	wantWords(t, r.report(), "one at a time", "share", "is active, so") // the queue may be changing hands
 	r.before.Consumers[0].Active, r.before.Consumers[1].Active = false, false
 	report := r.report()
-	wantWords(t, report, "none of its consumers is active, so nothing is delivered", "share", "hold 0", "Nothing, if")
+	wantWords(t, report, "None of its consumers is active, so nothing is delivered", "share", "hold 0", "Nothing, if")
 	if worst := report.Worst(); worst.Severity != doctor.Error || !strings.HasPrefix(worst.Remedy[0], "Restart") {
 		t.Errorf("the finding is %+v", worst)
 	}
@@ -119,4 +119,31 @@ func TestForQueue_advises_more_consumers_only_where_they_can_help(t *testing.T) 
 	r.lose(9000, 9500)
 	r.now.Queues[0].Arguments["x-message-ttl"], r.now.Queues[0].Arguments["x-max-length"] = 60000.0, 10000.0
 	wantWords(t, r.report(), "More consumers do not help", "Add consumers", "tart more")
+}
+
+func TestForQueue_says_when_more_members_do_not_help(t *testing.T) {
+	for name, c := range map[string]struct {
+		lags    []int64
+		members int64
+		want    string
+	}{
+		"room for members":         {[]int64{900, 800, 1000}, 2, "Add consumers"},
+		"a member for each":        {[]int64{900, 800, 1000}, 3, "Each partition has a consumer"},
+		"a single partition":       {[]int64{5000}, 1, "Each partition has a consumer"},
+		"a hot partition":          {[]int64{200, 4000, 250, 200, 250, 200}, 2, "Partition orders/1 has most of the lag"},
+		"two that differ a little": {[]int64{1200, 800}, 1, "Add consumers"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			slow := watchOf(func(s int64) flow.Sample {
+				sample := flow.Sample{Consumers: optional.Counted(c.members), Finished: optional.Counted(s * int64(len(c.lags))), ReadyHasUnsettled: true}
+				for i, lag := range c.lags {
+					at, backlog := optional.Counted(s), lag+4*s
+					sample.Ready = optional.Counted(sample.Ready.Or(0) + backlog)
+					sample.Partitions = append(sample.Partitions, flow.Partition{Name: fmt.Sprint("orders/", i), Owner: "a", Backlog: backlog, End: backlog + s, Offset: at, Finished: at})
+				}
+				return sample
+			})
+			wantLines(t, watched(slow, nil).Lagging, c.want)
+		})
+	}
 }

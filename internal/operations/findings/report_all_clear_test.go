@@ -1,11 +1,13 @@
 package findings
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
@@ -85,12 +87,10 @@ func TestForQueue_gives_no_all_clear_for_work_that_it_has_not_watched(t *testing
 		"at least 70 redeliveries": surveyed(broker.SourceSurvey{Ready: 22, Consumers: -1, AckWait: 20 * time.Millisecond, AckWaitName: "ack wait", Redeliveries: 70}),
 		"ack wait of 1s":           surveyed(broker.SourceSurvey{Unsettled: 1, Oldest: time.Second, Consumers: -1, AckWait: time.Second, AckWaitName: "ack wait"}),
 		"visibility timeout is 0s": surveyed(broker.SourceSurvey{Ready: 2, Consumers: -1, AckWaitName: visibility}),
-		"same message group": surveyReport(&doctor.BrokerFacts{Survey: broker.Survey{Sources: []broker.SourceSurvey{
-			{Queue: "a.fifo", MessageGroups: true, Ready: 14, Unsettled: 1, Consumers: -1, AckWait: time.Hour, AckWaitName: visibility},
-		}}}, "a.fifo"),
+		"same message group":       surveyed(broker.SourceSurvey{MessageGroups: true, Ready: 14, Unsettled: 1, Consumers: -1, AckWait: time.Hour, AckWaitName: visibility}),
 	} {
 		wantLines(t, report.Activity, want)
-		if report.AllClear() != "" || !strings.Contains(strings.Join(report.NotChecked, "\n"), "finish messages") {
+		if report.AllClear() != "" || !strings.Contains(strings.Join(report.Lagging, "\n"), "None has been seen to succeed") {
 			t.Errorf("it ends with %q in %+v", report.AllClear(), report)
 		}
 	}
@@ -98,9 +98,10 @@ func TestForQueue_gives_no_all_clear_for_work_that_it_has_not_watched(t *testing
 
 func TestForQueue_gives_no_all_clear_after_an_unfinished_watch(t *testing.T) {
 	for _, ready := range []int{37, 0} { // Ready leaves out the records that follow an open transaction
-		report := surveyReport(&doctor.BrokerFacts{Survey: broker.Survey{Product: "Kafka", Offsets: true, Sources: []broker.SourceSurvey{
-			{Queue: "a/b", Ready: ready, Consumers: 1, Watched: 11 * time.Second, Unwatched: true},
-		}}}, "a/b")
+		report := surveyReport(&doctor.Facts{Broker: &doctor.BrokerFacts{
+			Survey:  broker.Survey{Product: "Kafka", Offsets: true, Sources: []broker.SourceSurvey{{Queue: "a/b", Ready: ready, Consumers: 1}}},
+			Watches: map[string]flow.Watch{"a/b": {Samples: []flow.Sample{offsets(37, 5)}, Err: context.DeadlineExceeded}},
+		}}, "a/b")
 		if report.AllClear() != "" || strings.Contains(strings.Join(report.Activity, "\n"), "no record left") {
 			t.Errorf("it ends with %q in %+v", report.AllClear(), report)
 		}

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
@@ -190,13 +192,18 @@ func TestForQueue_states_a_lag_that_is_no_finding(t *testing.T) {
 	justStopped.now.Consumers = nil
 	q := &justStopped.now.Queues[0]
 	q.Consumers, q.Ready, q.Messages = 0, 2, 2
+	atLimit := watchOf(func(int64) flow.Sample {
+		sample := acks(9, 2, 7, 0)
+		sample.Setup.Limit, sample.Setup.LimitName, sample.Setup.LimitIsShared = optional.Counted(2), "MaxAckPending", true
+		return sample
+	})
 	for want, report := range map[string]QueueReport{
-		"nobody consumes them now":    justStopped.report(),
-		"no consumer asks for one":    surveyed(broker.SourceSurvey{Ready: 2, Consumers: -1, WaitingPulls: new(0)}),
-		"no message was acknowledged": hung.report(),
-		"a lower prefetch":            greedy.report(),
-		"stays at offset 5":           surveyed(broker.SourceSurvey{Ready: 9, Consumers: 1, Standing: []string{"partition 0 stays at offset 5"}}),
-		"it is at that limit":         surveyed(broker.SourceSurvey{Ready: 9, Consumers: -1, Unsettled: 2, UnsettledLimit: 2}),
+		"nobody consumes the queue, which has 2 messages": justStopped.report(),
+		"nobody consumes the queue":                       watched(watchOf(func(int64) flow.Sample { return acks(2, 0, 7, 0) }), nil),
+		"nothing has been finished":                       hung.report(),
+		"a small prefetch":                                greedy.report(),
+		"stays at offset 5":                               watched(watchOf(func(int64) flow.Sample { return offsets(9, 5) }), nil),
+		"fill its MaxAckPending of 2":                     watched(atLimit, nil),
 	} {
 		wantLines(t, report.Lagging, want)
 		if report.AllClear() != "" || len(report.Findings) > 0 {
@@ -220,20 +227,27 @@ func TestForQueue_shows_one_stranger_among_many_consumers(t *testing.T) {
 
 func surveyed(s broker.SourceSurvey) QueueReport {
 	s.Queue = "orders/billing"
-	facts := &doctor.Facts{Broker: &doctor.BrokerFacts{Survey: broker.Survey{
+	facts := &doctor.Facts{Now: time.Now(), Broker: &doctor.BrokerFacts{Survey: broker.Survey{
 		Sources: []broker.SourceSurvey{s}, Trouble: []string{"topic payroll: only 1 of the 3 replicas are in sync"},
 	}}}
 	return ForQueue(facts, doctor.Examine(facts), "", s.Queue)
 }
 
 func TestForQueue_shows_the_facts_of_a_survey(t *testing.T) {
-	group := surveyed(broker.SourceSurvey{
-		Consumers: 2, Clients: []broker.Client{{Name: "a", Partitions: 1}, {Name: "b\x1b"}}, Watched: 6 * time.Second, Left: 1, Joined: 1,
+	changing := watchOf(func(s int64) flow.Sample {
+		sample := offsets(9, 5)
+		sample.Clients.IDs = []string{"a", fmt.Sprint("b", s/6)}
+		return sample
 	})
-	wantLines(t, group.Activity, `"a", 1 partition`, `"b\x1b", 0 partitions`, "in 6s: 1 member left, 1 joined", "max.poll.interval.ms")
+	group := watched(changing, func(s *broker.SourceSurvey) {
+		s.Consumers, s.Clients = 2, []broker.Client{{Name: "a", Partitions: 1}, {Name: "b\x1b"}}
+	})
+	wantLines(t, group.Activity, `"a", 1 partition`, `"b\x1b", 0 partitions`, "in 10s: 1 member left, 1 joined")
+	wantLines(t, group.Lagging, "max.poll.interval.ms")
 	reader := surveyed(broker.SourceSurvey{Consumers: -1, Unsettled: 8, AckWait: 150 * time.Second, Acknowledged: "deleted", AckWaitName: "visibility timeout"})
 	wantLines(t, reader.Activity, "8 delivered and not deleted", "visibility timeout of 2m30s")
-	wantLines(t, reader.NotChecked, "who consumes it", "whether its consumers finish messages")
+	wantLines(t, reader.NotChecked, "who consumes it")
+	wantLines(t, reader.Lagging, "None has been seen to succeed")
 	uncounted := surveyed(broker.SourceSurvey{Consumers: -1, AckWait: time.Minute, AckWaitName: "ack deadline"})
 	if !slices.Equal(uncounted.Activity, []string{"its ack deadline is 1m"}) {
 		t.Error(uncounted.Activity)
@@ -279,10 +293,14 @@ func TestForQueue_does_not_say_when_a_message_in_flight_comes_again(t *testing.T
 }
 
 func TestForQueue_blames_no_handler_for_a_partition_that_no_consumer_has(t *testing.T) {
-	for partitions, want := range []bool{false, true} {
-		report := surveyed(broker.SourceSurvey{Consumers: 1, Clients: []broker.Client{{Partitions: partitions}}, Standing: []string{"partition 0 stays at offset 5"}})
+	for owner, want := range map[string]bool{"": false, "a": true} {
+		report := watched(watchOf(func(int64) flow.Sample {
+			sample := offsets(9, 5)
+			sample.Partitions = []flow.Partition{{Name: "orders/0", Owner: owner, Backlog: 9, Offset: sample.Finished, Finished: sample.Finished}}
+			return sample
+		}), nil)
 		if strings.Contains(strings.Join(report.Lagging, "\n"), "holdfast park") != want {
-			t.Errorf("with %d partitions: %q", partitions, report.Lagging)
+			t.Errorf("with the owner %q: %q", owner, report.Lagging)
 		}
 	}
 }

@@ -97,6 +97,7 @@ type step struct {
 	// is the most messages that waited for the broker's own retry at either end.
 	Repeated, Grown, Taken, Retrying int64 `json:",omitempty"`
 	HadUnsettled                     bool  `json:",omitempty"` // at either end
+	LostActive                       bool  `json:",omitempty"` // a consumer was active at its start, and none at its end
 
 	deadLetters int64 // the part of Failed that was dead-lettered
 	requeued    int64 // the part of Failed that was delivered again
@@ -109,6 +110,7 @@ func (s *step) noteInFlight(last, next *baseline) {
 	if last != nil && next != nil {
 		s.Taken = next.Unsettled - last.Unsettled
 		s.HadUnsettled = next.Unsettled+last.Unsettled > 0
+		s.LostActive = last.Clients.Active.Or(0) > 0 && next.Clients.Active.Or(-1) == 0
 		s.Retrying = max(last.Retrying, next.Retrying)
 	}
 }

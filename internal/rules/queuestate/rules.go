@@ -121,7 +121,9 @@ func (r *stateRules) failing() finding {
 	// If the reports are the better count, go by their rates. With fewer than failuresPerSuccess failures for each
 	// success, the queue has recovered.
 	recovered := r.reportsAreBetterCount && r.status.DonePerMinute*failuresPerSuccess > r.status.FailedPerMinute
-	if run.Failed < minFailures || recovered {
+	// A few seconds of redeliveries may be a restart. The rules for repeats tell that from a loop.
+	areRepeats := r.track.isBrief && r.sumOfSteps().Repeated >= run.Failed
+	if run.Failed < minFailures || recovered || areRepeats {
 		return finding{}
 	}
 	reason := "Most attempts fail: " + textfmt.Number(run.Failed) + " so far"

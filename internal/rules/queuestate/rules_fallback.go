@@ -2,6 +2,7 @@ package queuestate
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 // fallback always returns a state. What the samples suggest, but have not shown for long enough, goes with it.
 func (r *stateRules) fallback() finding {
 	f := r.byEvidence()
-	if r.track.KeepsDeadLetters || f.state == Failing || f.state == Unknown && !f.isCalm {
+	if r.track.KeepsDeadLetters || f.state == Failing || f.certainty == Certain || f.state == Unknown && !f.isCalm {
 		return f
 	}
 	switch suspected := r.suspicion(); {
@@ -30,7 +31,7 @@ func (r *stateRules) fallback() finding {
 }
 
 func (r *stateRules) suspicion() finding {
-	rules := []func() finding{r.suspectedLoop, r.suspectedStandstill}
+	rules := []func() finding{r.suspectedDeparture, r.suspectedLoop, r.suspectedStandstill, r.suspectedExpiry}
 	if r.hasRecentSuccess() {
 		rules = append(rules, r.suspectedRepeats, r.suspectedPace, r.suspectedTimeouts)
 	}
@@ -47,13 +48,19 @@ func (r *stateRules) suspectedStandstill() finding {
 	if p, found := r.timer.mostLateOf(r.timer.hasNeverMoved); found {
 		return r.stuck(p)
 	}
-	// A short retention also makes a backlog fall.
-	if retention := r.track.sample().Setup.Retention; retention > 0 && retention <= longWait && !r.seesSuccesses() && r.showsNoClient() {
-		if p := r.timer.mostLate(); p.wait(r.track.Waits.CountedAt) >= minWatch {
-			return r.stuck(p)
-		}
-	}
 	return finding{}
+}
+
+// suspectedExpiry is for a backlog that falls without any sign of a consumer, which a short retention also does.
+func (r *stateRules) suspectedExpiry() finding {
+	retention := r.track.sample().Setup.Retention
+	wasEmpty := slices.ContainsFunc(r.track.Progress.Steps, func(s step) bool { return s.Backlog == 0 })
+	if retention == 0 || retention > longWait || r.seesSuccesses() || !r.showsNoClient() || wasEmpty || r.sumOfSteps().Took < minWatch {
+		return finding{}
+	}
+	f := r.stuck(r.timer.mostLate())
+	f.reason = "It has " + r.status.backlogText() + ", and none has been in flight, so those that leave may only expire"
+	return f
 }
 
 // seesSuccesses reports whether the broker or the consumers count them.

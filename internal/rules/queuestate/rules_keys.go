@@ -35,8 +35,9 @@ func (r *stateRules) fullLedger() finding {
 	if r.track.isBrief {
 		delay = flow.WatchTime - time.Second // a full ledger shows in the commit, so a watch need only rule out a passing one
 	}
+	isCutShort := r.track.isBrief && r.sumOfSteps().Took < delay // then the age of its first record rules that out
 	for _, p := range w.Partitions {
-		if lasted(p.FullSince, delay, w.CountedAt) && p.wait(w.CountedAt) >= delay {
+		if lasted(p.FullSince, delay, w.CountedAt) && p.wait(w.CountedAt) >= delay || isCutShort && !p.FullSince.IsZero() && p.age > delay {
 			full = append(full, p)
 		}
 	}

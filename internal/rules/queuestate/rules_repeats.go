@@ -24,10 +24,11 @@ func (r *stateRules) requeued() finding {
 		return finding{}
 	}
 	isPersistent := r.timer.standsStill(loop) || r.track.Progress.Run.Failed >= minFailures
-	if !isPersistent {
+	certainty := r.loopCertainty()
+	if !isPersistent || certainty == nil && r.track.isBrief { // a few seconds may have only the redeliveries of a restart
 		return finding{}
 	}
-	f := r.looping(cmp.Or(r.loopCertainty(), new(Possible)))
+	f := r.looping(cmp.Or(certainty, new(Possible)))
 	f.state, f.kind, f.since = Failing, incident.Failing, loop.since()
 	f.due = r.timer.isLate() || r.track.Progress.Run.hasLasted()
 	return f

@@ -132,7 +132,9 @@ const failedCallsAdvice = "Its calls fail, or hang until their timeout: the serv
 
 // noActiveConsumer needs an empty prefetch, because the next consumer may be waiting for the last one to finish.
 func (s standstill) noActiveConsumer() finding {
-	if s.sample.Clients.Active.Or(-1) != 0 || s.sample.Unsettled > 0 || s.status.Consumers <= 0 {
+	steps := s.track.Progress.Steps
+	mayChangeHands := len(steps) > 0 && steps[len(steps)-1].LostActive
+	if s.sample.Clients.Active.Or(-1) != 0 || mayChangeHands || s.sample.Unsettled > 0 || s.status.Consumers <= 0 {
 		return finding{}
 	}
 	f := s.nothingFinished("None of its consumers is active, so nothing is delivered")
@@ -199,6 +201,9 @@ func (s standstill) sharedChannels() finding {
 	}
 	f := s.nothingFinished("Its consumers also have " + textfmt.Amount(s.sample.Clients.Elsewhere, "message") + " of other queues")
 	f.isHarmlessAlike = s.stoodFor <= longestCall
+	if s.takesMore() {
+		f.problem = Unacknowledged
+	}
 	return f.advising("See whether its consumers are busy with their other queues. If so, give this queue its own consumers. If not, restart them").unless(slowCallIsAlike)
 }
 
@@ -225,7 +230,7 @@ func (r *stateRules) fillsSharedLimit() bool {
 }
 
 func (s standstill) fullLimit() finding {
-	if !s.fillsLimit() || s.status.Ready == 0 {
+	if !s.fillsLimit() || s.status.Ready == 0 || s.takesMore() && !s.sample.Setup.LimitIsShared {
 		return finding{}
 	}
 	setup := s.sample.Setup
@@ -250,10 +255,14 @@ func (s standstill) fullLimit() finding {
 
 const restartAdvice = "Restart its consumers, because their handlers seem to hang. The messages that they have return to the queue"
 
+func (s standstill) takesMore() bool {
+	return s.sumOfSteps().Taken >= minSignificant && s.seesSuccesses()
+}
+
 // pilingUp is for consumers that take new messages, which a consumer that hangs does only without a limit.
 func (s standstill) pilingUp() finding {
 	hasNoLimit := s.sample.Setup.Limit.Or(-1) == 0
-	takesMore := s.sumOfSteps().Taken >= minSignificant && s.seesSuccesses()
+	takesMore := s.takesMore()
 	if s.sample.Unsettled == 0 || !hasNoLimit && !takesMore {
 		return finding{}
 	}

@@ -9,9 +9,29 @@ import (
 
 // withoutConsumer is the rule for work that nobody consumes.
 func (r *stateRules) withoutConsumer() finding {
+	if r.status.Consumers != 0 || r.mayHaveUncountedConsumer(r.timer.mostLate()) {
+		return finding{}
+	}
+	return r.unconsumed()
+}
+
+// suspectedDeparture is for a queue whose last consumer has just left. Its recent successes say nothing of the work that
+// waits now.
+func (r *stateRules) suspectedDeparture() finding {
+	if r.status.Consumers != 0 || !r.consumerHasJustLeft() || r.track.sample().Clients.Unlisted {
+		return finding{}
+	}
+	return r.unconsumed()
+}
+
+func (r *stateRules) consumerHasJustLeft() bool {
+	return r.now.Sub(r.track.ConsumedAt) < settleTime+r.track.Every
+}
+
+// unconsumed returns the finding for a queue without a consumer, if work waits.
+func (r *stateRules) unconsumed() finding {
 	mostLate := r.timer.mostLate()
-	waiting := max(r.status.Backlog, 0) + r.track.putOff().all()
-	if r.status.Consumers != 0 || waiting == 0 || r.mayHaveUncountedConsumer(mostLate) {
+	if max(r.status.Backlog, 0)+r.track.putOff().all() == 0 {
 		return finding{}
 	}
 	f := finding{
@@ -23,7 +43,7 @@ func (r *stateRules) withoutConsumer() finding {
 		f.reason = "Nobody consumes the queue, which has " + r.describeWaitingWork()
 	}
 	sample := r.track.sample()
-	hasJustLeft := r.now.Sub(r.track.ConsumedAt) < settleTime+r.track.Every // so the service may be restarting
+	hasJustLeft := r.consumerHasJustLeft() // so the service may be restarting
 	mayBeUnlisted := sample.Clients.Unlisted && r.timer.oldestAge() < longestBatch
 	f.certainty = certainIf(Certain, !hasJustLeft && !mayBeUnlisted)
 	isNew := !r.track.AppearedAt.IsZero()

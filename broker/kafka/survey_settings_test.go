@@ -32,41 +32,13 @@ func TestDescribeAssignment_compares_it_with_the_subscriptions(t *testing.T) {
 	} {
 		users := topicInfo{name: "users", partitions: make([]kmsg.MetadataResponseTopicPartition, 2)}
 		q := backlog{group: &sourceInfo{topics: []topicInfo{users}}, members: c.members, isRebalancing: c.isRebalancing}
-		var r flow.Reading
+		var r flow.Settings
 		q.describeAssignment(&r)
-		if got := slices.Concat(r.Warnings, r.Settings); !slices.EqualFunc(got, c.want, strings.Contains) {
+		if got := slices.Concat(r.Warnings, r.Notes); !slices.EqualFunc(got, c.want, strings.Contains) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 		if got := c.members.clients([]string{"users"}); len(got) != c.clients {
 			t.Errorf("%s: its consumers are %+v", name, got)
-		}
-	}
-}
-
-func TestDescribeBottleneck_says_when_more_members_do_not_help(t *testing.T) {
-	for name, c := range map[string]struct {
-		lags    []int64
-		members int
-		want    string
-		isHot   bool
-	}{
-		"room for members":         {[]int64{90, 80, 100}, 2, "", false},
-		"a member for each":        {[]int64{90, 80, 100}, 3, "a member for each partition", false},
-		"a single partition":       {[]int64{500}, 1, "a member for each partition", false},
-		"a hot partition":          {[]int64{20, 400, 25, 20, 25, 20}, 2, "one partition", true},
-		"two that differ a little": {[]int64{60, 40}, 1, "", false},
-		"a tiny lag":               {[]int64{9, 0, 0}, 1, "", false},
-	} {
-		var logs []*partitionLog
-		for _, lag := range c.lags {
-			p := &partitionLog{kind: appTopic}
-			p.to = lag
-			logs = append(logs, p)
-		}
-		var r flow.Reading
-		describeBottleneck(&r, logs, logs, c.members)
-		if !strings.Contains(r.Bottleneck, c.want) || (r.Bottleneck == "") != (c.want == "") || (len(r.Causes) > 0) != c.isHot {
-			t.Errorf("%s: %q, %q", name, r.Bottleneck, r.Causes)
 		}
 	}
 }

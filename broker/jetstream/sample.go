@@ -22,6 +22,9 @@ import (
 
 // Sample returns the numbers of a consumer, together with Holdfast's "back" consumer for it.
 func (b *Broker) Sample(ctx context.Context, queue string) (totals flow.Sample, err error) {
+	if validName(queue) {
+		return b.sampleUnreadStream(ctx, queue)
+	}
 	ref, ok := parseQueueRef(queue)
 	if !ok || ref.kind != kindSource {
 		return totals, missingQueueError(queue)
@@ -61,6 +64,32 @@ func (b *Broker) Sample(ctx context.Context, queue string) (totals flow.Sample, 
 	totals.Unsettled += int64(back.NumAckPending)
 	err = b.addCopies(ctx, c, &totals, ref.source, back)
 	return totals, err
+}
+
+// sampleUnreadStream counts a stream that has no consumer. Otherwise only its consumers are queues.
+func (b *Broker) sampleUnreadStream(ctx context.Context, name string) (sample flow.Sample, err error) {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return sample, err
+	}
+	stream, err := c.stream(ctx, name)
+	if err != nil {
+		return sample, err
+	}
+	state := stream.CachedInfo().State
+	if state.Consumers > 0 {
+		return sample, missingQueueError(name)
+	}
+	sample = flow.Sample{Ready: optional.Counted(int64(state.Msgs)), Consumers: optional.Counted(0), HasNoReader: true}
+	work, err := c.stream(ctx, b.names.workStream())
+	if err != nil {
+		return sample, ignoreMissing(err)
+	}
+	left, err := c.subjectCounts(ctx, work, b.names.wait(source{stream: name, consumer: "*"}, "*", "*")) // by consumers that are gone
+	for _, n := range left {
+		sample.DelayedOrHeld += int64(n)
+	}
+	return sample, err
 }
 
 // addActivity adds the signs of clients, and when they last acknowledged. back may be nil.

@@ -55,6 +55,8 @@ func (c *conn) readBareStream(ctx context.Context, name string) (r flow.Settings
 	if info := stream.CachedInfo(); info.Config.Retention == jetstream.InterestPolicy && info.State.Consumers == 0 {
 		r.Warnings = []string{"it has interest retention and no consumer, so it drops each message at once. Create a durable consumer before anything is published"}
 	}
+	r.Causes = []string{"The server deletes a consumer that has had no client for its InactiveThreshold, which one without a durable name always has. " +
+		"If it had such a one, create it again as a durable consumer without that setting."}
 	return r, nil
 }
 

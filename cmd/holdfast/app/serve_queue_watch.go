@@ -360,7 +360,7 @@ func (w *queueWatch) askAboutWorkQueue(ctx context.Context, q *incident.Queue, w
 // include that. If the totals fail, the queue is judged by its depth alone.
 func (w *queueWatch) countWorkQueue(ctx context.Context, q *incident.Queue) {
 	if count := queues.ToolsOf(w.Driver).Sample; count != nil {
-		if totals, err := count(ctx, q.Queue); err == nil {
+		if totals, err := count(ctx, q.Queue); err == nil && !totals.HasNoReader { // serve misses only a consumer that it has seen
 			q.Totals = &totals
 		}
 	}

@@ -20,6 +20,9 @@ type Sample struct {
 	IsOnlyDepth bool           `json:"-"`
 	Partitions  []Partition    `json:"-"`
 
+	// HasNoReader says that the name is that of a stream without any consumer. Ready then counts all that it stores.
+	HasNoReader bool `json:"-"`
+
 	// Finished counts acknowledgements, but a consumer may also acknowledge a message that has failed. Repeats and
 	// Copies count such failures: by the repeated deliveries, and by the copies that were published of failed messages.
 	Finished optional.Count `json:",omitzero"`

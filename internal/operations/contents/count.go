@@ -132,7 +132,24 @@ func (c *Counter) countSource(ctx context.Context, listing queues.Listing, known
 	isTopicOrGone := depth.Retained || isAbsent(err)
 	sum.HasNoReader = isTopicOrGone
 	c.markUncounted(ctx, &sum, listing, isTopicOrGone)
+	if depth.Retained {
+		c.countUnread(ctx, &sum, listing.Source)
+	}
 	return sum
+}
+
+// countUnread sets the numbers of a stream that has no consumer at all, so that all its messages wait for one.
+func (c *Counter) countUnread(ctx context.Context, sum *Contents, stream string) {
+	take := queues.ToolsOf(c.Driver).Sample
+	if take == nil {
+		return
+	}
+	if sample, err := take(ctx, stream); err == nil && sample.HasNoReader {
+		sum.Waiting = sample.Ready.Or(Uncounted)
+		if sample.DelayedOrHeld == 0 {
+			sum.Retrying, sum.Held = max(sum.Retrying, 0), max(sum.Held, 0)
+		}
+	}
 }
 
 // hasOtherSource reports whether the failures of another queue are known to go to q, whatever its name says.

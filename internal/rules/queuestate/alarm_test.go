@@ -164,7 +164,7 @@ func TestAnAbsentCounterIsNotZero(t *testing.T) {
 		reason string
 	}{
 		"a backlog falls": {func(s *site) { s.ready = 1500 - s.second }, nil, "Nothing says whether they succeed"},
-		"all fail unseen": {func(s *site) { s.uncounted = true }, nil, "Nothing says whether its messages succeed"},
+		"all fail unseen": {func(s *site) { s.uncounted = true }, nil, "does not say whether its consumers have any"},
 		"the last replica goes, on a broker without numbers": {func(s *site) {
 			s.trouble = incident.Uncounted
 			reportsAtFirst(s)

@@ -37,6 +37,9 @@ func (t *Track) followSuccesses(s step, isNew bool, now time.Time) {
 	switch {
 	case t.backlog()+p.all() == 0:
 		*u = unsuccessful{}
+	case s.Done > 0 && !isNew && p.all()-u.PutOff >= max(failuresPerSuccess*s.Done, minFailures): // those may have come before the fault
+		u.Since, u.Failed = now, 0
+		u.MostPutOff, u.GrewSince, u.GrewAt = p.all(), now, now
 	case s.Done > 0 || isNew:
 		*u = unsuccessful{Since: now, PutOff: p.all(), PutOffFailed: p.failed, MostPutOff: p.all()}
 	default:

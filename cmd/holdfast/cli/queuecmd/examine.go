@@ -117,7 +117,13 @@ func (e *examination) reportOnTopicWithoutGroup(ctx context.Context, topic strin
 		}}
 	}
 	settings, _ := e.named().ReadSettings(ctx, topic) // The counts have just read the stream.
-	return findings.QueueReport{Activity: []string{"this user sees no consumer of this stream"}, Lagging: settings.Warnings}
+	report := findings.QueueReport{}
+	if watch := e.named().Watch(ctx)[topic]; len(watch.Samples) > 0 && watch.Last().HasWork() {
+		report = findings.ForWatch(topic, watch)
+		report.Lagging = append(report.Lagging, settings.Causes...)
+	}
+	report.Activity, report.Lagging = []string{"this user sees no consumer of this stream"}, append(report.Lagging, settings.Warnings...)
+	return report
 }
 
 // reportsWithoutAPI reports on RabbitMQ queues without the management API. It watches the two numbers that any client

@@ -75,13 +75,15 @@ func (b *Broker) addPartitions(ctx context.Context, totals *flow.Sample, q *keyB
 			return err
 		}
 		// Records behind an open transaction, from p.to up to the high watermark, cannot be read yet. A group that
-		// reads uncommitted records may be past some of them.
-		firstBlocked := max(p.to, q.group.ledger(p.topic, p.partition).next)
-		blocked := max(ends[p.topic][p.partition]-firstBlocked, 0)
-		described := q.describePartition(p, waiting+blocked)
-		described.Blocked = blocked
-		described.End += blocked
-		ready += waiting + blocked
+		// is past some of them reads uncommitted records, so nothing blocks it.
+		next := q.group.ledger(p.topic, p.partition).next
+		uncommitted := max(ends[p.topic][p.partition]-max(p.to, next), 0)
+		described := q.describePartition(p, waiting+uncommitted)
+		if next <= p.to {
+			described.Blocked = uncommitted
+		}
+		described.End += uncommitted
+		ready += waiting + uncommitted
 		totals.Partitions = append(totals.Partitions, described)
 	}
 	totals.Ready = optional.Counted(ready)

@@ -60,7 +60,7 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 }
 
 // watchQueuesWithWork watches the queues in which the survey has found messages. A monitor takes one sample at each poll,
-// and compares it with the last.
+// and compares it with the last ones.
 func (c GatherConfig) watchQueuesWithWork(ctx context.Context, b Broker, survey *broker.Survey) map[string]flow.Watch {
 	var names []string
 	for i := range survey.Sources {
@@ -77,19 +77,21 @@ func (c GatherConfig) watchQueuesWithWork(ctx context.Context, b Broker, survey 
 	return watches
 }
 
-// addEarlierSamples puts the sample of the last poll before each watch, and keeps the latest for the next.
+// addEarlierSamples puts the samples of the last polls before each watch, and keeps the result for the next. It goes back
+// just far enough to last as long as a command's watch, because frequent polls would otherwise never show a standstill.
 func (m *SurveyMemo) addEarlierSamples(watches map[string]flow.Watch) {
 	earlier := m.samples
-	m.samples = map[string]flow.Sample{}
+	m.samples = map[string][]flow.Sample{}
 	for queue, watch := range watches {
 		if len(watch.Samples) == 0 {
 			continue
 		}
-		m.samples[queue] = *watch.Last()
-		if sample, has := earlier[queue]; has {
-			watch.Samples = slices.Insert(watch.Samples, 0, sample)
-			watches[queue] = watch
+		kept := earlier[queue]
+		for len(kept) > 1 && watch.Last().TakenAt.Sub(kept[1].TakenAt) >= flow.WatchTime {
+			kept = kept[1:]
 		}
+		watch.Samples = slices.Concat(kept, watch.Samples)
+		watches[queue], m.samples[queue] = watch, watch.Samples
 	}
 }
 
@@ -234,10 +236,12 @@ const billedSurveyInterval = 2 * time.Minute
 // takes several for each queue. So the polls of one monitor share a SurveyMemo, and reuse the last survey for a while.
 // The zero value is ready to use.
 type SurveyMemo struct {
+	AlwaysAsks bool // no survey is reused, and only the samples are kept
+
 	at    time.Time           // when the last survey began; zero if it must not be reused
 	apply func(*doctor.Facts) // adds its results
 
-	samples map[string]flow.Sample // of the last survey, by queue, on any broker
+	samples map[string][]flow.Sample // of the last surveys, by queue, on any broker
 
 	// pingRefused says that the broker answered the last ping with an error. That is normal for a login which may not
 	// list the queues. So the survey is reused as long as the pings agree, and repeated when one differs from the last.
@@ -247,10 +251,11 @@ type SurveyMemo struct {
 type surveyFunc = func(context.Context) (func(*doctor.Facts), error)
 
 // reusingResult wraps survey so that it reuses its last result. A reused result would hide an outage, so the wrapper
-// first calls ping, which is cheap. It returns survey itself if m is nil, or the broker does not charge or has no ping.
+// first calls ping, which is cheap. It returns survey itself if m is nil or always asks, or the broker does not
+// charge or has no ping.
 func (m *SurveyMemo) reusingResult(brokerURL string, ping func(context.Context) error, survey surveyFunc) surveyFunc {
 	hasPing := broker.ToolsOf(unopenedDriverOf(brokerURL)).QueueNames != nil
-	if m == nil || !TraitsOf(brokerURL).Billed || !hasPing {
+	if m == nil || m.AlwaysAsks || !TraitsOf(brokerURL).Billed || !hasPing {
 		return survey
 	}
 	return func(ctx context.Context) (func(*doctor.Facts), error) {

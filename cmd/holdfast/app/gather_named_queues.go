@@ -47,7 +47,8 @@ func (n NamedQueues) surveyAndWatch(ctx context.Context, surveyor broker.Surveyo
 	watchCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	watching.Go(func() { facts.Watches = n.Watch(watchCtx) })
-	before := n.readSettings(ctx)
+	var before map[string]flow.Settings
+	watching.Go(func() { before = n.readSettings(ctx) })
 	survey, err := surveyor.Survey(ctx, n.Names)
 	if !slices.ContainsFunc(survey.Sources, func(s broker.SourceSurvey) bool { return !findings.IsExplained(&s) }) {
 		stop()

@@ -94,8 +94,8 @@ func (j *Judged) mayBeOneSlowCall() bool {
 // judgeSource judges a queue of another broker than RabbitMQ. There, a remark is no finding.
 func (f *Facts) judgeSource(s *broker.SourceSurvey) {
 	watch, wasWatched := f.Broker.Watches[s.Queue]
-	if !wasWatched {
-		watch.Samples = []flow.Sample{sampleOfSurvey(s, f)}
+	if surveyed := sampleOfSurvey(s, f); !wasWatched || len(watch.Samples) == 0 && surveyed.HasWork() {
+		watch.Samples = []flow.Sample{surveyed}
 	}
 	if s.Err != nil || len(watch.Samples) == 0 {
 		return
@@ -108,6 +108,9 @@ func (f *Facts) judgeSource(s *broker.SourceSurvey) {
 		if j.Problem == queuestate.Unconsumed && s.Next != "" {
 			finding.Evidence = append(finding.Evidence, s.Next)
 		}
+		if j.Certainty == queuestate.Likely && j.Alike != "" { // the commands print Limits only for a remark
+			finding.Remedy = append(finding.Remedy, "But "+j.Alike+".")
+		}
 	}
 	if j.Certainty > queuestate.Possible && s.Stopped == "" { // the check for that setting has the cause
 		j.CheckID = flowChecks[j.Problem].elsewhere
@@ -115,7 +118,7 @@ func (f *Facts) judgeSource(s *broker.SourceSurvey) {
 	f.judged[Head{Queue: s.Queue}] = j
 }
 
-// sampleOfSurvey stands in for the watch of a queue that was only surveyed, as because it is empty.
+// sampleOfSurvey stands in for the watch of a queue that was only surveyed, because it is empty or its watch has failed.
 func sampleOfSurvey(s *broker.SourceSurvey, f *Facts) flow.Sample {
 	sample := flow.Sample{
 		TakenAt: f.Now, Ready: optional.Counted(int64(s.Ready)), Unsettled: int64(s.Unsettled), DelayedOrHeld: int64(s.Copies), BehindKey: int64(s.BehindKey),

@@ -140,6 +140,7 @@ func (r *stateRules) describeWaitingWork() string {
 		where string
 	}{
 		{r.status.Backlog, " to finish"},
+		{r.uncommitted(), " in partitions without a commit"},
 		{p.failed, " that will be tried again"},
 		{p.behindKey, " behind a blocked key"},
 		{r.track.sample().Scheduled, " that the sender or the queue delays"},

@@ -46,9 +46,13 @@ func (s standstill) describePartitions() (lines []string) {
 	return lines
 }
 
+func (p queuePart) isBehindTransaction() bool {
+	return p.partition != nil && 2*p.partition.Blocked > p.size()
+}
+
 func (s standstill) openTransaction() finding {
 	p := s.part.partition
-	if p == nil || 2*p.Blocked <= s.part.size() {
+	if !s.part.isBehindTransaction() {
 		return finding{}
 	}
 	reason := fmt.Sprintf("An open transaction has kept %s of partition %s waiting for %s", textfmt.Amount(s.part.size(), "message"), p.Name, s.age())
@@ -101,7 +105,8 @@ func (s standstill) stoppedPartition() finding {
 	default:
 		f = s.nothingFinished("")
 		f.advice = "Search the service's log for that offset. If a handler hangs, restart the service"
+		f.steps = []string{"If a batch outlasts max.poll.interval.ms, raise that, or lower max.poll.records."}
 	}
-	f.steps = s.stepsToPark("If the log shows that it fails on the record again and again, see that one and park it:")
+	f.steps = append(f.steps, s.stepsToPark("If the log shows that it fails on the record again and again, see that one and park it:")...)
 	return f.unless(commitIsAlike)
 }

@@ -1,6 +1,8 @@
 package queuestate
 
 import (
+	"slices"
+
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
@@ -31,16 +33,18 @@ func (r *stateRules) consumerHasJustLeft() bool {
 // unconsumed returns the finding for a queue without a consumer, if work waits.
 func (r *stateRules) unconsumed() finding {
 	mostLate := r.timer.mostLate()
-	if max(r.status.Backlog, 0)+r.track.putOff().all() == 0 {
+	if max(r.status.Backlog, 0)+r.track.putOff().all()+r.uncommitted() == 0 {
 		return finding{}
 	}
 	f := finding{
 		state: NoConsumer, kind: incident.Stalled, problem: Unconsumed, since: mostLate.since(), hasFigures: true, due: r.timer.isLate(), mayBeNormal: true,
-		reason: "Nobody consumes the queue, which has " + r.status.backlogText() + r.status.oldestWaitSentence(),
+		reason: "Nobody consumes the queue, which has " + r.status.backlogText(),
 		advice: "Start the service that consumes it. If it is already running, see its log, and restart it", alike: periodicJobIsAlike,
 	}
 	if r.status.Backlog <= 0 {
 		f.reason = "Nobody consumes the queue, which has " + r.describeWaitingWork()
+	} else if !r.track.isBrief { // a watch has seen only the last seconds of the wait
+		f.reason += r.status.oldestWaitSentence()
 	}
 	sample := r.track.sample()
 	hasJustLeft := r.consumerHasJustLeft() // so the service may be restarting
@@ -56,6 +60,17 @@ func (r *stateRules) unconsumed() finding {
 		f.steps = append([]string{"If it runs, it may keep leaving its group. " + whyMembersLeave + "."}, r.stepsToPark("If it crashes on a record, see that one and park it:")...)
 	}
 	return f
+}
+
+// uncommitted counts the records that a group without members has no commit for. It may have skipped them, so they raise no
+// alarm. But it may also have died on its first batch. Serve leaves them out once the group has committed anywhere,
+// because a quiet partition stays like that for ever.
+func (r *stateRules) uncommitted() int64 {
+	hasCommit := slices.ContainsFunc(r.track.Waits.Partitions, func(p partition) bool { return p.Finished.Known() })
+	if r.status.Consumers != 0 || hasCommit && !r.track.isBrief {
+		return 0
+	}
+	return r.track.Passed
 }
 
 // mayHaveUncountedConsumer reports whether something suggests a consumer, although the broker counts none.

@@ -84,12 +84,13 @@ func (w *waitTimer) oldestAge() time.Duration {
 }
 
 // hasNeverMoved reports whether p has stood still ever since its oldest message was first seen, and for some seconds.
+// A command need not wait that long for an open transaction, which the broker shows at once.
 func (w *waitTimer) hasNeverMoved(p queuePart) bool {
 	if !w.isCurrent || p.size() == 0 || p.backlog == &w.track.Waits.Requeued || w.stillSince(p).After(p.since()) {
 		return false
 	}
 	stoodFor := w.stoodFor(p)
-	return stoodFor >= minWatch && (p.partition == nil || max(stoodFor, p.partition.age) >= commitTime)
+	return w.track.isBrief && p.isBehindTransaction() || stoodFor >= minWatch && (p.partition == nil || max(stoodFor, p.partition.age) >= commitTime)
 }
 
 // standsStill reports whether p has messages, and none has left it for two thirds of the max wait. That time is at

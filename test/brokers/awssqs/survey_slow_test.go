@@ -140,7 +140,7 @@ func TestASurveyOfNoQueueStillAsksTheService(t *testing.T) {
 
 func unchanged(*awssqs.Config) {}
 
-func TestReadFlow_links_dead_letters_to_a_short_visibility_timeout(t *testing.T) {
+func TestReadSettings_links_dead_letters_to_a_short_visibility_timeout(t *testing.T) {
 	t.Parallel()
 	s := kumoEnv(t)
 	b := openWith(t, s.url, unchanged)
@@ -151,7 +151,7 @@ func TestReadFlow_links_dead_letters_to_a_short_visibility_timeout(t *testing.T)
 		if hasDeadLetters {
 			s.publish(t, dead, &broker.Message{Body: []byte("one")})
 		}
-		r, err := b.(*awssqs.Broker).ReadFlow(t.Context(), queue)
+		r, err := b.(*awssqs.Broker).ReadSettings(t.Context(), queue)
 		if err != nil || strings.Contains(strings.Join(r.Warnings, "\n"), "maxReceiveCount of 3") != hasDeadLetters {
 			t.Errorf("with dead letters: %v; %+v, %v", hasDeadLetters, r, err)
 		}

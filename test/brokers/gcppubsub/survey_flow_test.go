@@ -10,6 +10,7 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker/gcppubsub"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 func TestQueue_describes_a_push_subscription_and_finds_it_by_its_topic(t *testing.T) {
@@ -25,9 +26,12 @@ func TestQueue_describes_a_push_subscription_and_finds_it_by_its_topic(t *testin
 	}
 	b := s.open(t).(*gcppubsub.Broker)
 	defer b.Close()
-	r, err := b.ReadFlow(ctx(t), queue)
-	if text := strings.Join(r.Settings, "\n"); err != nil || r.Uncounted == "" || !strings.Contains(text, "shop.example") || strings.Contains(text, "secret") {
+	r, err := b.ReadSettings(ctx(t), queue)
+	if text := strings.Join(r.Notes, "\n"); err != nil || !strings.Contains(text, "shop.example") || strings.Contains(text, "secret") {
 		t.Errorf("%+v, %v", r, err)
+	}
+	if sample, err := queues.TakeSample(ctx(t), b, queue); err == nil {
+		t.Errorf("Pub/Sub gives no counts, but the sample is %+v", sample)
 	}
 	for name, want := range map[string][]string{topic: {queue}, "absent": nil} {
 		if got, err := b.QueuesNamed(ctx(t), name); err != nil || !slices.Equal(got, want) {

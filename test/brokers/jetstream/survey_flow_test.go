@@ -13,44 +13,44 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 )
 
-func TestReadFlow_shows_acks_behind_an_open_message_and_redeliveries(t *testing.T) {
+func TestSample_shows_acks_behind_an_open_message_and_redeliveries(t *testing.T) {
 	t.Parallel()
 	p := newTestEnv(t)
 	p.stream("ORDERS")
 	p.consumer("ORDERS", "billing")
 	p.publish("a", "b", "c")
 	b := p.open()
-	read := func() flow.Reading {
-		r, err := b.ReadFlow(p.ctx(), "ORDERS/billing")
+	read := func() flow.Sample {
+		r, err := b.Sample(p.ctx(), "ORDERS/billing")
 		p.must(err)
 		return r
 	}
-	if r := read(); r.Waiting != 3 || !r.HasNoConsumer() {
+	if r := read(); r.Ready.Or(0) != 3 || r.Consumers.Or(-1) != 0 || r.Clients.Unlisted {
 		t.Errorf("%+v", r)
 	}
 	first, second := p.nextOfBilling(), p.nextOfBilling()
 	before := read()
 	p.must(second.DoubleAck(p.ctx()))
-	p.eventually("the ack shows", func() bool { r := read(); return r.Progress != before.Progress && r.Backlog() == 2 })
+	p.eventually("the ack shows", func() bool { r := read(); return r.Mark != before.Mark && r.Ready.Or(0)+r.Unsettled == 2 })
 	before = read()
 	p.must(first.Nak())
 	p.eventually("the message has come again", func() bool {
 		p.nextOfBilling()
 		return read().Repeating == 1
 	})
-	if r := read(); r.Redeliveries != 1 || r.Progress != before.Progress {
+	if r := read(); r.Repeats != 1 || r.Mark != before.Mark {
 		t.Errorf("%+v after %+v", r, before)
 	}
 }
 
-func TestReadFlow_names_settings_that_lose_or_skip_messages(t *testing.T) {
+func TestReadSettings_names_settings_that_lose_or_skip_messages(t *testing.T) {
 	t.Parallel()
 	p := newTestEnv(t)
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.InterestPolicy })
 	b := p.open()
 	wantWarning := func(queue, want string) {
 		t.Helper()
-		r, err := b.ReadFlow(p.ctx(), queue)
+		r, err := b.ReadSettings(p.ctx(), queue)
 		if err != nil || !strings.Contains(strings.Join(r.Warnings, "\n"), want) {
 			t.Errorf("%q is missing in %+v: %v", want, r, err)
 		}
@@ -64,7 +64,7 @@ func TestReadFlow_names_settings_that_lose_or_skip_messages(t *testing.T) {
 	}
 }
 
-func TestReadFlow_warns_of_messages_that_no_consumer_will_get(t *testing.T) {
+func TestReadSettings_warns_of_messages_that_no_consumer_will_get(t *testing.T) {
 	t.Parallel()
 	p := newTestEnv(t)
 	takes := func(subjects ...string) func(*natsjs.ConsumerConfig) {
@@ -74,9 +74,9 @@ func TestReadFlow_warns_of_messages_that_no_consumer_will_get(t *testing.T) {
 	b := p.open()
 	wantWarning := func(when string, want bool) {
 		t.Helper()
-		r, err := b.ReadFlow(p.ctx(), queue)
+		r, err := b.ReadSettings(p.ctx(), queue)
 		p.must(err)
-		text := strings.Join(slices.Concat(r.Settings, r.Warnings), "\n")
+		text := strings.Join(slices.Concat(r.Notes, r.Warnings), "\n")
 		if want && !strings.Contains(text, "at least 1 message that no consumer has pending\nno consumer will get") || !want && text != "" {
 			t.Errorf("%s: %+v", when, r)
 		}

@@ -173,10 +173,10 @@ func TestPages_that_are_missing_repeat_records_and_lose_none(t *testing.T) {
 		const missing = "a page of its ledger is missing"
 		survey, err := s.operator.Survey(s.Context(), []string{s.queue})
 		must(s, err)
-		flow, err := s.operator.ReadFlow(s.Context(), s.queue)
+		settings, err := s.operator.ReadSettings(s.Context(), s.queue)
 		must(s, err)
-		if !strings.Contains(fmt.Sprint(survey.Trouble), missing) || !strings.Contains(fmt.Sprint(flow.Warnings), missing) {
-			s.Errorf("the doctor gets %q, and holdfast queue %q", survey.Trouble, flow.Warnings)
+		if !strings.Contains(fmt.Sprint(survey.Trouble), missing) || !strings.Contains(fmt.Sprint(settings.Warnings), missing) {
+			s.Errorf("the doctor gets %q, and holdfast queue %q", survey.Trouble, settings.Warnings)
 		}
 
 		var done effects

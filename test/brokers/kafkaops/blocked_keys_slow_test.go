@@ -38,7 +38,7 @@ func TestBlockedKey_is_no_backlog_and_no_stuck_partition(t *testing.T) {
 		s.produceKeys(3, "fail-bert")            // these lie beyond the ledger's end
 		c, stop := s.consumeKeys(time.Hour)
 		s.awaitCounts(2, 2006, 0)
-		s.run(testenv.ExitOK, "queue $Q", "0 failed, 2 retrying, 0 waiting, 2,006 behind a blocked key", errCustomerIsDown.Error(), "!HF13", "!did not move", "!no record left")
+		s.run(testenv.ExitOK, "queue $Q", "0 failed, 2 retrying, 0 waiting, 2,006 behind a blocked key", errCustomerIsDown.Error(), "!HF13", "!stays at offset", "!no record left")
 		s.run(testenv.ExitOK, "queue $Q --output json", `"behind_key":2006`, `"waiting":0`)
 		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on warning", "!HF135", "!stays at offset")
 		if check := c.Check(); check.Reason == health.BlockedByKeys {
@@ -68,7 +68,7 @@ func TestBlockedKey_does_not_hide_a_stuck_partition(t *testing.T) {
 		s.consumeKeys(time.Hour)
 		s.awaitCounts(1, 2, 0)
 		s.produceKeys(1, "hang")
-		s.run(testenv.ExitIncomplete, doctor, "HF135", "partition 0 stays at offset 6", "!ledger")
+		s.run(testenv.ExitIncomplete, doctor, "HF135", "partition $T/0 stays at offset 6", "!ledger")
 	})
 }
 
@@ -76,7 +76,7 @@ func TestFullLedger_shows_in_health_and_queue(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		c := s.fillLedger()
 		s.eventually("health says so", func() bool { return c.Check().Reason == health.BlockedByKeys })
-		s.run(testenv.ExitOK, "queue $Q", "error HF135: blocked keys have filled the ledger", "blocked keys, with 0 records behind",
+		s.run(testenv.ExitOK, "queue $Q", "error HF135: in partition $T/0, blocked keys have filled the ledger",
 			"holdfast resume $Q", "holdfast park $Q", "!fail-1")
 	})
 }

@@ -25,7 +25,7 @@ func TestDoctor_tells_a_stuck_partition_from_a_slow_one(t *testing.T) {
 				_ = member.CommitRecords(s.Context(), &kgo.Record{Topic: s.topic, Offset: offset}, &kgo.Record{Topic: s.topic, Partition: 2, Offset: 9999})
 			}
 		}()
-		s.run(testenv.ExitIncomplete, doctor, "HF135", "partition 1 stays at offset 0", `its owner is "kgo" on 127.0.0.1`, "!has no offset there", "!partition 0", "!partition 2")
+		s.run(testenv.ExitIncomplete, doctor, "HF135", "partition $T/1 stays at offset 0", `its owner is "kgo" on 127.0.0.1`, "!has no offset there", "!partition $T/0", "!partition $T/2")
 	})
 }
 

@@ -3,8 +3,10 @@
 package kafkaops
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -25,10 +27,10 @@ func TestOpenTransaction_does_not_block_a_group_that_has_passed_its_start(t *tes
 	onEachKafka(t, func(s *site) {
 		s.openTransaction()
 		s.commit(s.group+"-audit", 2)
-		all, err := s.driver.Survey(s.Context(), []string{s.queue + "-audit"})
+		sample, err := s.driver.Sample(s.Context(), s.queue+"-audit")
 		s.must(err)
-		if seen := all.Sources[0]; len(seen.Blocked) > 0 || !seen.Unwatched {
-			s.Errorf("the survey is %+v", seen)
+		if !sample.HasWork() || slices.ContainsFunc(sample.Partitions, func(p flow.Partition) bool { return p.Blocked > 0 }) {
+			s.Errorf("the sample is %+v", sample)
 		}
 	})
 }

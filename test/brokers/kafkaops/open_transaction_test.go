@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// behindTransaction leaves out the word "partition", which the console capitalizes.
-const behindTransaction = " 0 has 3 records behind an open transaction, which begins at offset 0"
+// behindTransaction leaves out the first word, which the console capitalizes.
+const behindTransaction = " open transaction has kept 3 messages of partition "
 
 // openTransaction leaves three records uncommitted in each partition, in front of a member that has read all it may.
 func (s *site) openTransaction() (producer *kgo.Client) {
@@ -26,7 +26,7 @@ func (s *site) openTransaction() (producer *kgo.Client) {
 func TestOpenTransaction_is_stated_and_is_no_finding(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		producer := s.openTransaction()
-		s.run(testenv.ExitOK, "queue $Q", "9 waiting", behindTransaction, "A healthy producer", "!no record left", "!nothing found", "!HF1", "!holdfast park")
+		s.run(testenv.ExitOK, "queue $Q", "9 waiting", behindTransaction, "a healthy producer", "!no record left", "!nothing found", "!HF1", "!holdfast park")
 		s.run(testenv.ExitOK, "queue $Q --output json", `"waiting":9`)
 		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on info", behindTransaction, "too early to tell", "!nothing found")
 

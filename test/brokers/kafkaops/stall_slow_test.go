@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -15,7 +16,7 @@ func TestStall_is_one_partition_for_the_doctor_and_for_park(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produceOld(6*time.Minute, 1)
 		s.join(s.group, "worker-1")
-		s.run(testenv.ExitIncomplete, doctor, "HF135", "max.poll.interval.ms", "!too early")
+		s.run(testenv.ExitIncomplete, doctor, "HF135", "max.poll.interval.ms", "!too early to tell")
 		s.run(testenv.ExitOK, "parked $Q", "partition 0 has not moved on", "suspect $T-0@0", "max.poll.interval.ms")
 	})
 }
@@ -25,8 +26,8 @@ func TestStall_says_what_was_seen_and_what_looks_the_same(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produceOld(10*time.Minute, 1)
 		s.join(s.group, "worker-1")
-		s.run(testenv.ExitOK, "queue $Q", "HF135: the committed offset of 1 partition did not move in ", "whose record is 10m old", "!stuck",
-			"A slow consumer that commits rarely looks the same", "compare the offset", "Only if the offset has stayed", "holdfast park")
+		s.run(testenv.ExitOK, "queue $Q", "HF135: nothing has been finished for ", "whose record is 10m old", "!stuck",
+			"a slow batch looks the same", "a commit that is behind", "If the log shows that it fails", "holdfast park")
 	})
 }
 
@@ -43,9 +44,9 @@ func TestStall_counts_members_that_come_and_go(t *testing.T) {
 				member.Close()
 			}
 		}()
-		s.eventually("a survey sees them", func() bool {
-			seen := s.survey()
-			return seen.Left > 0 && seen.Joined > 0
+		s.eventually("a watch sees them", func() bool {
+			left, joined := s.watch(flow.WatchTime).Turnover()
+			return left > 0 && joined > 0
 		})
 		s.run(testenv.ExitOK, "parked $Q", "left and joined the group", "if they crash, or if a batch outlasts max.poll.interval.ms")
 	})

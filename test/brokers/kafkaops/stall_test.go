@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -28,19 +28,23 @@ func (s *site) survey() broker.SourceSurvey {
 	return all.Sources[0]
 }
 
+func (s *site) watch(period time.Duration) flow.Watch {
+	watch := flow.Watcher{Sample: s.driver.Sample, For: period}.Watch(s.Context(), []string{s.queue})[s.queue]
+	s.must(watch.Err)
+	return watch
+}
+
 func TestStall_is_only_a_fact_before_five_minutes(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produceOld(2*time.Minute, 1)
 		s.join(s.group, "worker-1")
-		seen := s.survey()
-		if !slices.Equal(seen.Clients, []broker.Client{{Name: "worker-1", Host: "127.0.0.1", Partitions: 3}}) || seen.Left+seen.Joined > 0 {
+		if seen := s.survey(); seen.Ready != 1 || !slices.Equal(seen.Clients, []broker.Client{{Name: "worker-1", Host: "127.0.0.1", Partitions: 3}}) {
 			s.Errorf("one steady member is surveyed as %+v", seen)
 		}
-		quick, err := queues.SurveySettings(s.Context(), s.driver, s.queue)
-		if err != nil || quick.Ready != 1 || quick.Watched > 0 || seen.Watched == 0 {
-			s.Errorf("only the whole survey should watch: %+v, %v", quick, err)
+		if left, joined := s.watch(time.Second).Turnover(); left+joined > 0 {
+			s.Errorf("%d members left a steady group, and %d joined", left, joined)
 		}
-		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on info", "partition 0 stays at offset 0", "too early to tell", "!nothing found", "!HF135", "!not looked at")
+		s.run(testenv.ExitOK, "doctor --queue $Q --fail-on info", "partition $T/0 stays at offset 0", "too early to tell", "!nothing found", "!HF135", "!not looked at")
 		s.run(testenv.ExitOK, "parked $Q", "has not committed $T-0@0 yet", " old", "too early to tell", "!suspect")
 	})
 }

@@ -10,7 +10,7 @@ var (
 	callsBroken = regexp.MustCompile(`(?m)^(?:error|warning) HF\d+: .*\n  seen `)
 
 	// noticesStop matches what it says of a queue without its service. Some brokers do not tell, or only after minutes.
-	noticesStop = regexp.MustCompile(`HF020|HF130|not checked: who consumes it|no consumer asks for one`)
+	noticesStop = regexp.MustCompile(`HF020|HF130|not checked: who consumes it|no consumer seems to be receiving`)
 
 	// showsStop matches the facts below which it must never say that nothing was found.
 	showsStop = regexp.MustCompile(`(?s)[1-9] waiting.*(?:\nno consumer\n|wait for a message: 0\n)`)
@@ -26,7 +26,7 @@ func explainStoppedQueue(c *cell) {
 		if callsBroken.MatchString(text) {
 			c.Fatal("queue calls a working queue broken")
 		}
-		hasNoCounts := strings.Contains(text, "Pub/Sub gives its counts only to Cloud Monitoring") // so it can give no all-clear
+		hasNoCounts := strings.Contains(text, "the broker gives no counts to its clients") // so it can give no all-clear
 		return text, strings.Contains(text, "found; checked: ") != hasNoCounts
 	})
 	if lines := strings.Count(working, "\n"); lines > 12 {

@@ -120,10 +120,8 @@ const oldestMessageTimeout = 15 * time.Second
 // monitorConfig configures the monitor that runs the checks of holdfast doctor on the sources in cfg. moreQueues
 // returns further queues to check, and may be nil.
 func (f *serveFlags) monitorConfig(cfg app.GatherConfig, moreQueues func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
-	if !f.everyIsSet {
-		// SQS charges for each request. So polls reuse its answers for a while, unless the user has chosen the interval.
-		cfg.Surveys = &app.SurveyMemo{}
-	}
+	// SQS charges for each request. So polls reuse its answers for a while, unless the user has chosen the interval.
+	cfg.Surveys = &app.SurveyMemo{AlwaysAsks: f.everyIsSet}
 	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + oldestMessageTimeout, Logger: logger, Examine: newGatherFunc(cfg, moreQueues)}
 }
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 )
 
 func TestDeadSubjectFilter(t *testing.T) {
@@ -38,24 +40,27 @@ func TestSubjectOfACopy(t *testing.T) {
 	}
 }
 
-func TestBlockedByUnacked(t *testing.T) {
+func TestAddActivity_blames_consumers_only_for_their_own_time(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
-		sinceAck, waited time.Duration
-		redelivered      int
-		want             bool
+		sinceAck, sinceDelivery, waited time.Duration
+		redelivered                     int
+		want                            bool
 	}{
-		"redelivered for ever":       {time.Hour, time.Hour, 3, true},
-		"behind, and moving":         {time.Second, time.Hour, 1, false},
-		"a burst after a quiet hour": {time.Hour, time.Second, 1, false},
-		"just started":               {time.Hour, time.Hour, 0, false},
+		"redelivered for ever":       {time.Hour, 0, time.Hour, 3, true},
+		"behind, and moving":         {time.Second, 0, time.Hour, 1, false},
+		"a burst after a quiet hour": {time.Hour, 0, time.Second, 1, false},
+		"just started":               {time.Hour, 0, time.Hour, 0, false},
+		"hung with all it may have":  {time.Hour, time.Hour, time.Hour, 0, true},
 	} {
 		info := &jetstream.ConsumerInfo{
 			Config:    jetstream.ConsumerConfig{MaxAckPending: 3, AckWait: 30 * time.Second},
-			Delivered: jetstream.SequenceInfo{Last: &now}, AckFloor: jetstream.SequenceInfo{Last: new(now.Add(-c.sinceAck))},
+			Delivered: jetstream.SequenceInfo{Last: new(now.Add(-c.sinceDelivery))}, AckFloor: jetstream.SequenceInfo{Last: new(now.Add(-c.sinceAck))},
 			NumAckPending: 3, NumPending: 21, NumRedelivered: c.redelivered, TimeStamp: now,
 		}
-		if blockedByUnacked(info, c.waited) != c.want {
+		var sample flow.Sample
+		addActivity(&sample, info, nil)
+		if hasStoodForLong := min(sample.Past.SinceFinished, c.waited) > time.Minute; hasStoodForLong != c.want {
 			t.Errorf("%s: want %v", name, c.want)
 		}
 	}

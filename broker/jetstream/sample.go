@@ -118,6 +118,9 @@ func addActivity(totals *flow.Sample, source, back *jetstream.ConsumerInfo) {
 	totals.Past.SinceFinished = source.TimeStamp.Sub(lastAck)
 	if !lastDelivery.IsZero() {
 		totals.Past.OldestAge = source.TimeStamp.Sub(lastDelivery)
+		if source.NumRedelivered == 0 { // its consumers may have only just come, after an outage
+			totals.Past.SinceFinished = min(totals.Past.SinceFinished, totals.Past.OldestAge)
+		}
 	}
 	if isPull := source.Config.DeliverSubject == ""; isPull {
 		totals.Clients.Requests = optional.Counted(int64(source.NumWaiting))

@@ -23,7 +23,7 @@ func TestInspectConsumer(t *testing.T) {
 		"asked":                        {func(i *jetstream.ConsumerInfo) { i.NumWaiting = 1 }, -1, ""},
 		"between two asks":             {func(i *jetstream.ConsumerInfo) { i.AckFloor.Last = &just }, -1, ""},
 		"left alone":                   {func(i *jetstream.ConsumerInfo) { i.AckFloor.Last, i.Delivered.Last = &long, &long }, 0, ""},
-		"with all it may hand out":     {func(i *jetstream.ConsumerInfo) { i.NumAckPending, i.Delivered.Last = 5, &long }, -1, "at its limit of 5 "},
+		"with all it may hand out":     {func(i *jetstream.ConsumerInfo) { i.NumAckPending, i.Delivered.Last = 5, &long }, -1, ""},
 		"at its limit and at work":     {func(i *jetstream.ConsumerInfo) { i.NumAckPending, i.AckFloor.Last = 5, &just }, -1, ""},
 		"paused":                       {func(i *jetstream.ConsumerInfo) { i.PauseRemaining = time.Minute }, 0, "paused by its owner for 1m0s more"},
 		"below what may be handed out": {func(i *jetstream.ConsumerInfo) { i.NumAckPending = 4 }, -1, ""},

@@ -67,30 +67,22 @@ type groupWatch struct {
 	sawMembers   bool
 	left, joined int // members
 	took         time.Duration
-	answered     time.Duration // how long after the start of the watch the broker last answered
-	err          error         // why the watch ended early
+	err          error // why the watch ended early
 }
 
 func newGroupWatch(group string, members groupMembers, heads []partitionHead) *groupWatch {
 	return &groupWatch{group: group, members: members, standing: slices.Clone(heads), sawMembers: len(members) > 0}
 }
 
-// watchGroups polls each group until it has committed all its heads, or for limit. The groups share that time.
-func (c *cluster) watchGroups(ctx context.Context, limit time.Duration, watches ...*groupWatch) {
+// watchGroup polls a group until it has committed all its heads, or for limit.
+func (c *cluster) watchGroup(ctx context.Context, limit time.Duration, w *groupWatch) {
 	began := time.Now()
-	open := slices.DeleteFunc(slices.Clone(watches), (*groupWatch).isOver)
-	for len(open) > 0 && time.Since(began) < limit {
+	for !w.isOver() && time.Since(began) < limit {
 		wait.Sleep(ctx, groupPollInterval)
-		for _, w := range open {
-			if w.err = ctx.Err(); w.err == nil {
-				w.err = w.poll(ctx, c)
-			}
-			w.took = time.Since(began)
-			if w.err == nil {
-				w.answered = w.took
-			}
+		if w.err = ctx.Err(); w.err == nil {
+			w.err = w.poll(ctx, c)
 		}
-		open = slices.DeleteFunc(open, (*groupWatch).isOver)
+		w.took = time.Since(began)
 	}
 }
 

@@ -215,7 +215,7 @@ func (s *suspectSearch) findStanding(ctx context.Context) error {
 		heads[i] = r.asHead()
 	}
 	w := newGroupWatch(s.group.group, s.members, heads)
-	s.broker.cluster.watchGroups(ctx, s.Observe, w)
+	s.broker.cluster.watchGroup(ctx, s.Observe, w)
 	if w.err != nil || len(w.standing) == 0 {
 		return w.err
 	}

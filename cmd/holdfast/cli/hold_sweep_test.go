@@ -101,11 +101,11 @@ type busyConsumerBroker struct{ *membroker.Broker }
 
 func (b busyConsumerBroker) Tools() broker.Tools {
 	tools := b.Broker.Tools()
-	tools.Operations = queues.Tools{Totals: b.Totals}
+	tools.Operations = queues.Tools{Sample: b.Sample}
 	return tools
 }
 
-func (busyConsumerBroker) Totals(context.Context, string) (flow.Sample, error) {
+func (busyConsumerBroker) Sample(context.Context, string) (flow.Sample, error) {
 	return flow.Sample{Unsettled: 2}, nil
 }
 

@@ -35,7 +35,7 @@ func TestQueue_says_why_it_does_not_move(t *testing.T) {
 	f.want(f.run("queue", "orders"), cmdutil.ExitOK, "no consumer\n", "nothing found; checked: consumers", "holdfast parked orders")
 	f.publishWork("orders")
 	stopped := f.run("queue", "orders")
-	f.want(stopped, cmdutil.ExitOK, "1 waiting\n", "error HF130: 1 message waits, and there is no consumer", "to do  Start the service")
+	f.want(stopped, cmdutil.ExitOK, "1 waiting\n", "error HF130: nobody consumes the queue, which has 1 message", "to do  Start the service")
 	if strings.Contains(stopped.out, "found") {
 		t.Error(stopped.out)
 	}
@@ -49,7 +49,7 @@ func TestQueue_names_the_brake_if_many_have_failed_and_nobody_consumes(t *testin
 	f := newFake(t)
 	f.parkMany(20)
 	f.publishWork("orders")
-	f.want(f.run("queue", "orders"), cmdutil.ExitOK, "no consumer, perhaps because the brake has paused", "to do  Messages have failed here")
+	f.want(f.run("queue", "orders"), cmdutil.ExitOK, "which has 1 message, perhaps because the brake has paused", "to do  Messages have failed here")
 }
 
 func TestQueue_names_a_pause_as_the_cause_with_its_reason(t *testing.T) {

@@ -107,6 +107,27 @@ func TestAFullLedgerIsFoundWithoutTimeToWatch(t *testing.T) {
 	}
 }
 
+func TestAFullSharedLimitIsAFindingOnlyIfItLasts(t *testing.T) {
+	for name, c := range map[string]struct {
+		sinceAck, waited time.Duration
+		want             int
+	}{
+		"redelivered for ever":       {time.Hour, time.Hour, 1},
+		"behind, and moving":         {11 * time.Second, time.Hour, 0},
+		"a burst after a quiet hour": {time.Hour, time.Second, 0},
+	} {
+		f := healthyOtherBroker()
+		f.Broker.Survey.Sources[0].Oldest = c.waited
+		watchFirstSource(f, 11, flow.Sample{
+			Ready: optional.Counted(21), Mark: optional.Counted(7), Unsettled: 3, Repeating: 3, Past: flow.Past{SinceFinished: c.sinceAck},
+			Setup: flow.Setup{Limit: optional.Counted(3), LimitName: "MaxAckPending", LimitIsShared: true, Timeout: 30 * time.Second, TimeoutName: "AckWait"},
+		})
+		if found := Examine(f).Findings; len(found) != c.want || c.want > 0 && (found[0].ID != "HF129" || found[0].Severity != Error) {
+			t.Errorf("%s: %+v", name, found)
+		}
+	}
+}
+
 func TestAHealthyOtherBrokerGivesNoFinding(t *testing.T) {
 	r := Examine(healthyOtherBroker())
 	if len(r.Findings) > 0 || r.Ran != len(brokerChecks) {

@@ -23,8 +23,11 @@ var names = []string{"orders", "work", "shop", "billing", "dlx", "dead", "bare",
 func TestEveryRemedyCanBePasted(t *testing.T) {
 	for _, stranger := range hostileNames {
 		hostile := 0
-		check := func(f *Facts) {
+		check := func(f *Facts, watches ...func(*Facts)) {
 			rename(reflect.ValueOf(f).Elem(), stranger)
+			for _, add := range watches { // under the queue's new name
+				add(f)
+			}
 			for _, found := range Examine(f).Findings {
 				for _, line := range found.Remedy {
 					if strings.Contains(line, "seen") {
@@ -43,6 +46,9 @@ func TestEveryRemedyCanBePasted(t *testing.T) {
 			f := healthyOtherBroker()
 			seed(&f.Broker.Survey, &f.Broker.Survey.Sources[0])
 			check(f)
+		}
+		for _, seed := range watchedFaults {
+			check(healthyOtherBroker(), seed)
 		}
 		for _, c := range prometheusFaults {
 			f := healthyPrometheus()

@@ -22,10 +22,10 @@ type reportless struct {
 }
 
 func (b reportless) Tools() broker.Tools {
-	return broker.Tools{Operations: queues.Tools{Totals: b.Totals}}
+	return broker.Tools{Operations: queues.Tools{Sample: b.Sample}}
 }
 
-func (b reportless) Totals(context.Context, string) (flow.Sample, error) {
+func (b reportless) Sample(context.Context, string) (flow.Sample, error) {
 	if time.Now().Before(b.retriesUntil) {
 		return flow.Sample{Unsettled: 1}, nil
 	}

@@ -24,13 +24,17 @@ func (b *Broker) Sample(ctx context.Context, queue string) (flow.Sample, error) 
 	if err != nil {
 		return flow.Sample{}, err
 	}
+	return sampleOf(queue, a), nil
+}
+
+func sampleOf(queue string, a map[string]string) flow.Sample {
 	return flow.Sample{
 		Ready: optional.Counted(parseInt(a[attrVisible])), Unsettled: int64(inFlightCount(a)), Scheduled: parseInt(a[attrDelayed]), KeepsOrder: isFIFO(queue),
 		Setup: flow.Setup{
 			Timeout: time.Duration(parseInt(a[string(types.QueueAttributeNameVisibilityTimeout)])) * time.Second, TimeoutName: "VisibilityTimeout",
 			MaxDeliveries: int64(redriveLimit(a[attrRedrive])), Retention: retentionOf(a),
 		},
-	}, nil
+	}
 }
 
 // QueueNames lists the account's queues, without the driver's parked and hold queues. holdfast serve and the doctor

@@ -5,10 +5,11 @@ import (
 	"testing"
 )
 
-func TestReadingOf_counts_delayed_messages_apart(t *testing.T) {
-	r := readingOf(map[string]string{attrVisible: "2", attrDelayed: "30", attrHidden: "110000"})
-	if r.Waiting != 2 || r.Delayed != 30 || r.Backlog() != 110_002 || len(r.Warnings) != 1 {
-		t.Errorf("%+v", r)
+func TestSampleOf_counts_delayed_messages_apart(t *testing.T) {
+	attrs := map[string]string{attrVisible: "2", attrDelayed: "30", attrHidden: "110000"}
+	sample, settings := sampleOf("orders", attrs), settingsOf(attrs)
+	if sample.Ready.Or(0) != 2 || sample.Scheduled != 30 || sample.Unsettled != 110_000 || len(settings.Warnings) != 1 {
+		t.Errorf("%+v, %+v", sample, settings)
 	}
 }
 

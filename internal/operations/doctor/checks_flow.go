@@ -76,7 +76,8 @@ func (f *Facts) judgeVHost(v *vhost) {
 		isRestarting := j.Problem == queuestate.Unconsumed && j.Certainty == queuestate.Possible
 		isMinor := j.Problem == queuestate.Slow && !j.Grows || j.mayBeOneSlowCall()
 		onlyWaitsForItsJob := v.roles[name] == RoleFetched && len(watch.Samples) < 2
-		if !isRestarting && !isMinor && !onlyWaitsForItsJob && !f.Loops[Head{v.name, name}].Sure {
+		loopIsTheCause := f.Loops[Head{v.name, name}].Sure && j.Problem != queuestate.Looping // findLoops weighs two loops
+		if !isRestarting && !isMinor && !onlyWaitsForItsJob && !loopIsTheCause {
 			j.CheckID = flowChecks[j.Problem].onRabbitMQ
 		}
 		f.judged[Head{v.name, name}] = j

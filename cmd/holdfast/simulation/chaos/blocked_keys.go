@@ -20,6 +20,8 @@ const (
 	// blockedKeyCount gives each partition about 2,000 waiting records, with two for each key. A commit lists 1,500.
 	blockedKeyCount = 1000 * kafkaPartitions
 
+	blockedKeyPrefix = "blocked"
+
 	// blockedPerGood mixes successes in, without which a partition takes further keys only slowly.
 	blockedPerGood = 10
 
@@ -56,6 +58,7 @@ func (r *run) prepareBlockedKeys() error {
 // blockKeys sends the keys, and waits until the commits of all partitions point to pages.
 func (r *run) blockKeys(ctx context.Context) error {
 	sandbox, _ := r.sandbox().(kafkaSandbox)
+	r.ledger.setKeysBlocked(true)
 	err := r.withOutlet(ctx, func(out broker.Outlet) error {
 		const inFlight = 500
 		outcomes, unanswered := make(chan error, 3*blockedKeyCount), 0
@@ -64,8 +67,8 @@ func (r *run) blockKeys(ctx context.Context) error {
 			unanswered++
 		}
 		for i := range blockedKeyCount {
-			send(kindBlocked, fmt.Sprint("blocked", i))
-			send(kindGood, fmt.Sprint("blocked", i)) // this one must not overtake it
+			send(kindBlocked, fmt.Sprint(blockedKeyPrefix, i))
+			send(kindGood, fmt.Sprint(blockedKeyPrefix, i)) // this one must not overtake it
 			if i%blockedPerGood == 0 {
 				send(kindGood, fmt.Sprint("unblocked", i))
 			}
@@ -92,6 +95,7 @@ func (r *run) releaseBlockedKeys() error {
 	if r.releaseFile == "" {
 		return nil
 	}
+	r.ledger.setKeysBlocked(false)
 	return os.WriteFile(r.releaseFile, nil, 0o600)
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -82,6 +83,7 @@ type ledger struct {
 	entries         []ledgerEntry  // by id - 1
 	highestIDs      map[string]int // the highest id that each consumer has reported
 	lastCall        time.Time
+	keysAreBlocked  bool  // so their messages are not missing yet
 	faultNumber     int   // of the latest fault that has begun, counted from 1
 	forgetfulFaults []int // the numbers of the faults in which the broker may have forgotten deliveries
 }
@@ -120,7 +122,9 @@ func (l *ledger) recordCall(consumer string, line []byte) {
 	_ = json.Unmarshal(line, &call) // a line that a kill has cut off has the id 0, and its message was not acknowledged
 	l.update(call.ID, func(e *ledgerEntry) {
 		l.highestIDs[consumer] = max(l.highestIDs[consumer], call.ID)
-		l.lastCall = time.Now()
+		if e.kind != kindBlocked || !l.keysAreBlocked { // those are called all the time
+			l.lastCall = time.Now()
+		}
 		e.calls++
 		if call.Done {
 			e.done++
@@ -198,6 +202,12 @@ func (l *ledger) highestID(consumer string) int {
 	return l.highestIDs[consumer]
 }
 
+func (l *ledger) setKeysBlocked(are bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.keysAreBlocked = are
+}
+
 func (l *ledger) lastCallTime() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -267,6 +277,7 @@ func (l *ledger) classify(a *Account, id int, e *ledgerEntry) {
 		a.Done++
 	case len(e.parked) > 0 && !mustSucceed:
 		a.Parked++
+	case l.keysAreBlocked && strings.HasPrefix(e.key, blockedKeyPrefix):
 	case !e.confirmed && neverSeen: // the broker may never have had it
 		a.Unconfirmed++
 	default:

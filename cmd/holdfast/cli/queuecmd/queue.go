@@ -28,7 +28,9 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 		Short:   "List the state of each queue; pause, resume or limit its consumers",
 		Long: "Queue lists the queues that holdfast serve watches, the worst first. Each is flowing, idle, falling\n" +
 			"behind, failing, stuck, paused, unknown, or has no consumer. WAIT is that of its oldest unfinished\n" +
-			"message. A state is due once it is an incident, usually because the wait has passed its LIMIT.\n\n" +
+			"message. A state is due once it is an incident, usually because the wait has passed its LIMIT.\n" +
+			"Idle means that nothing waits, not even for a retry. Unknown may mean that work waits, and none has\n" +
+			"been seen to succeed yet.\n\n" +
 			"With a name, it is the same as queue show, which says why that queue does not move. Without a failure\n" +
 			"store, it asks the broker how many messages have failed, are retrying and are waiting.\n\n" +
 			"The commands below it steer the consumers that report to serve. See docs/run/monitoring.md.",

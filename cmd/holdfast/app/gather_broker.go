@@ -65,8 +65,9 @@ func (c GatherConfig) watchQueuesWithWork(ctx context.Context, b Broker, survey 
 	var names []string
 	for i := range survey.Sources {
 		s := &survey.Sources[i]
-		mayHaveTransaction := survey.Offsets && s.Consumers > 0 // only a sample counts the records behind an open one
-		if s.Err == nil && (s.Ready+s.Unsettled+s.Copies+s.BehindKey > 0 || mayHaveTransaction) {
+		// Only a sample shows the records behind an open transaction, and the messages that a client gives up at once.
+		mayHideWork := s.Consumers != 0 && resolve.HasTopics(b)
+		if s.Err == nil && (s.Ready+s.Unsettled+s.Copies+s.BehindKey > 0 || mayHideWork) {
 			names = append(names, s.Queue)
 		}
 	}

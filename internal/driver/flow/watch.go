@@ -15,6 +15,9 @@ const (
 	// samplesPerWatch is how many samples follow the first, if the broker is quick enough.
 	samplesPerWatch = 10
 
+	// listeningTime is how long an empty queue is watched that has just been at work, where failures leave no other trace.
+	listeningTime = 3 * time.Second
+
 	// timeReserve is what a watch leaves of its caller's time, so that the answer is not lost.
 	timeReserve = time.Second
 
@@ -62,7 +65,9 @@ func countMissing(ids, from []string) (n int) {
 // isComplete reports whether further samples would add nothing.
 func (w Watch) isComplete() bool {
 	first := w.First()
-	return !w.Last().HasWork() || first.Consumers.Or(-1) == 0 && !first.Clients.Unlisted
+	// A consumer that gives up on every message keeps its queue empty, and only what the broker announces shows that.
+	mayGiveUp := first.Recent != nil && first.Mark.Or(0) != 0 && first.Past.SinceFinished < WatchTime && w.Took() < listeningTime
+	return !w.Last().HasWork() && !mayGiveUp || first.Consumers.Or(-1) == 0 && !first.Clients.Unlisted
 }
 
 // Watcher watches queues. It receives no message.

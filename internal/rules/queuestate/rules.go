@@ -130,11 +130,27 @@ func (r *stateRules) failing() finding {
 	f := finding{state: Failing, kind: incident.Failing, problem: Failures, since: run.Since, reason: reason, hasFigures: true}
 	f.due = run.hasLasted() || r.timer.isLate()
 	f.advice = incident.Incident{Kind: incident.Failing}.Remedy()
-	if r.track.putOff().behindKey > 0 && !r.hasRecentSuccess() {
-		f.problem = BlockedKeys
-		f.advice, f.steps = r.adviseOnKeys()
+	if cause := r.causeOfFailures(); cause.advice != "" {
+		f.problem, f.certainty, f.evidence, f.advice, f.steps, f.alike = cause.problem, cause.certainty, cause.evidence, cause.advice, cause.steps, cause.alike
 	}
 	return f
+}
+
+// causeOfFailures returns what the numbers say of a run of failures besides its length, if anything.
+func (r *stateRules) causeOfFailures() (cause finding) {
+	if cause = r.suspectedLoop(); cause.reason != "" || r.hasRecentSuccess() {
+		return cause
+	}
+	standing, someStands := r.timer.mostLateOf(r.timer.standsStill)
+	areSlow := r.status.FailedPerMinute < minFailures // so they may be timeouts
+	switch {
+	case someStands && (areSlow || r.track.sample().Repeating > 0):
+		return r.stuck(standing)
+	case r.track.putOff().behindKey > 0:
+		cause.problem = BlockedKeys
+		cause.advice, cause.steps = r.adviseOnKeys()
+	}
+	return cause
 }
 
 // nothingSucceeds is the rule for a service that puts all its work off, for a retry or behind a key. It applies only once
@@ -161,6 +177,7 @@ func (r *stateRules) sumOfSteps() (sum step) {
 	for _, s := range r.track.Progress.Steps {
 		sum.Took += s.Took
 		sum.Done += s.Done
+		sum.Failed += s.Failed
 		sum.Unexplained += s.Unexplained
 		sum.Repeated += s.Repeated
 		sum.Grown += s.Grown

@@ -31,7 +31,7 @@ func (r *stateRules) fallback() finding {
 }
 
 func (r *stateRules) suspicion() finding {
-	rules := []func() finding{r.suspectedDeparture, r.suspectedLoop, r.suspectedStandstill, r.suspectedExpiry}
+	rules := []func() finding{r.suspectedDeparture, r.suspectedLoop, r.suspectedStandstill, r.suspectedFailures, r.suspectedExpiry}
 	if r.hasRecentSuccess() {
 		rules = append(rules, r.suspectedRepeats, r.suspectedPace, r.suspectedTimeouts)
 	}
@@ -61,6 +61,16 @@ func (r *stateRules) suspectedExpiry() finding {
 	f := r.stuck(r.timer.mostLate())
 	f.reason = "It has " + r.status.backlogText() + ", and none has been in flight, so those that leave may only expire"
 	return f
+}
+
+// suspectedFailures is for a queue that is empty because its messages fail at once, and leave it.
+func (r *stateRules) suspectedFailures() finding {
+	sum := r.sumOfSteps()
+	if sum.Failed == 0 || r.hasRecentSuccess() || r.status.Backlog+r.track.putOff().all() > 0 {
+		return finding{}
+	}
+	reason := fmt.Sprintf("In %v, %s failed, and none succeeded", sum.Took.Round(time.Second), textfmt.Amount(sum.Failed, "attempt"))
+	return finding{problem: Failures, reason: reason, advice: "The service's log says why"}
 }
 
 // seesSuccesses reports whether the broker or the consumers count them.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
@@ -15,13 +16,19 @@ import (
 const commitIsAlike = "a slow batch looks the same, and so does a commit that is behind: if the service's log shows these records as done, " +
 	"the next commit clears the lag, and a restart runs them again"
 
-// standing returns the partitions that have stood still for about as long as this one, the oldest record first.
+// standing returns the partitions with records that have not moved since this one stopped, the oldest record first.
 func (s standstill) standing() []queuePart {
 	all := slices.DeleteFunc(s.track.Waits.parts(), func(p queuePart) bool {
-		return p.partition == nil || p.partition != s.part.partition && (p.size() == 0 || s.timer.stoodFor(p) < s.stoodFor*2/3)
+		return p.partition == nil || p.partition != s.part.partition && (p.size() == 0 || s.hasMovedSinceStop(p))
 	})
 	slices.SortStableFunc(all, func(a, b queuePart) int { return cmp.Compare(b.partition.age, a.partition.age) })
 	return all
+}
+
+// hasMovedSinceStop also holds for a partition whose records are too new to tell.
+func (s standstill) hasMovedSinceStop(p queuePart) bool {
+	stoodFor := s.timer.stoodFor(p)
+	return stoodFor < s.stoodFor*2/3 && (p.MovedAt > 0 || stoodFor < commitTime)
 }
 
 // position is the offset of the first unfinished record. Without a commit, the backlog begins where the watch did.
@@ -80,13 +87,19 @@ func (s standstill) stoppedMember() finding {
 		return finding{}
 	}
 	owner := s.part.partition.Owner
-	isOfOthers := func(p queuePart) bool { return p.partition == nil || p.partition.Owner != owner || p.size() == 0 }
+	isOfOthers := func(p queuePart) bool { return p.partition == nil || p.partition.Owner != owner }
 	standing := len(slices.DeleteFunc(s.standing(), isOfOthers))
-	if standing < 2 || standing < len(slices.DeleteFunc(s.track.Waits.parts(), isOfOthers)) {
+	works := slices.ContainsFunc(s.track.Waits.parts(), func(p queuePart) bool {
+		return !isOfOthers(p) && time.Unix(p.partition.CommittedAt, 0).After(s.now.Add(-s.stoodFor*2/3))
+	})
+	if standing < 2 || works {
 		return finding{}
 	}
-	f := finding{reason: fmt.Sprintf("All %d partitions in which the member %s has records have stood still for %s", standing, owner, s.age())}
+	f := finding{reason: fmt.Sprintf("The member %s has records in %d partitions, and all of them have stood still, for up to %s", owner, standing, s.age())}
 	f.mayBeNormal = !s.timer.standsStillAlone(s.part)
+	if s.track.putOff().failed > 0 && !s.hasRecentSuccess() { // so it does finish calls
+		return f.advising(failedCallsAdvice).unless(slowCallIsAlike)
+	}
 	return f.advising("Restart that member: it hangs, or no longer fetches",
 		s.stepsToPark("If it then stops at the same offset, and its log shows that it fails there, see that record and park it:")...).unless(commitIsAlike)
 }

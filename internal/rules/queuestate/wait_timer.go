@@ -2,6 +2,7 @@ package queuestate
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -86,7 +87,7 @@ func (w *waitTimer) oldestAge() time.Duration {
 // hasNeverMoved reports whether p has stood still ever since its oldest message was first seen, and for some seconds.
 // A command need not wait that long for an open transaction, which the broker shows at once.
 func (w *waitTimer) hasNeverMoved(p queuePart) bool {
-	if !w.isCurrent || p.size() == 0 || p.backlog == &w.track.Waits.Requeued || w.stillSince(p).After(p.since()) {
+	if !w.isCurrent || p.size() == 0 || p.backlog == &w.track.Waits.Requeued || w.stillSince(p).After(p.since()) || w.waitsItsTurn(p) {
 		return false
 	}
 	stoodFor := w.stoodFor(p)
@@ -96,12 +97,26 @@ func (w *waitTimer) hasNeverMoved(p queuePart) bool {
 // standsStill reports whether p has messages, and none has left it for two thirds of the max wait. That time is at
 // least stuckAfter, unless the whole max wait is shorter.
 func (w *waitTimer) standsStill(p queuePart) bool {
-	if !w.isCurrent || p.size() <= 0 {
+	if !w.isCurrent || p.size() <= 0 || w.waitsItsTurn(p) {
 		return false
 	}
 	stoodFor := w.track.Waits.CountedAt.Sub(w.stillSince(p))
 	usualBreak := max(stuckAfter, w.limit*2/3)
 	return stoodFor >= min(usualBreak, w.limit)
+}
+
+// waitsItsTurn reports whether p is a partition whose owner is working off the backlog of another. A slow member takes a
+// whole batch from one partition after the other.
+func (w *waitTimer) waitsItsTurn(p queuePart) bool {
+	if p.partition == nil || p.partition.Owner == "" || w.stoodFor(p) > longestCall {
+		return false
+	}
+	at := w.track.Waits.CountedAt
+	return slices.ContainsFunc(w.track.Waits.Partitions, func(other partition) bool {
+		part := queuePart{&other.backlog, &other}
+		isBehind := other.wait(at) >= max(w.stoodFor(p)/2, commitTime)
+		return other.Owner == p.partition.Owner && isBehind && other.MovedAt > 0 && w.stoodFor(part) < min(w.stoodFor(p), stuckAfter)
+	})
 }
 
 // stillSince returns when p last made progress. A Kafka consumer also commits a failed record, once it has copied that

@@ -61,7 +61,8 @@ type partition struct {
 	Blocked          int64          `json:",omitempty"` // the records that wait behind an open transaction
 	BehindKey        int64          `json:",omitempty"`
 	Deleted          int64          `json:",omitempty"`
-	FullSince        time.Time      `json:",omitzero"` // since when blocked keys have filled its ledger at each poll
+	CommittedAt      int64          `json:",omitempty"` // when its count of finished records last grew, as Unix time
+	FullSince        time.Time      `json:",omitzero"`  // since when blocked keys have filled its ledger at each poll
 
 	age time.Duration // of its first unfinished record, if a command has read that
 }
@@ -126,6 +127,9 @@ func (w *waits) updatePartitions(seen []flow.Partition, poll pollInfo) (leftOut 
 			w.LostAt = poll.now
 		}
 		p.update(size, current.Finished.Since(p.Finished), poll)
+		if current.Finished.Since(p.Finished).Or(0) > 0 {
+			p.CommittedAt = poll.now.Unix()
+		}
 		p.Finished = current.Finished
 		p.Offset = current.Offset
 		p.Owner = current.Owner

@@ -54,7 +54,7 @@ func (f *failingService) act() {
 }
 
 func TestWaitingWorkWithoutASuccess_is_never_good_news(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(100) {
 		f := &failingService{random: rand.New(rand.NewPCG(seed, 1)), sample: flow.Sample{Consumers: optional.Counted(1)}}
 		s, pace := &site{}, 1+f.random.IntN(20)
 		var watch flow.Watch

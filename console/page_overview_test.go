@@ -27,7 +27,7 @@ func TestTheOverviewNamesAQueueThatNobodyConsumes(t *testing.T) {
 	testenv.Eventually(t, time.Minute, "the wait is too long", func() bool {
 		return c.Store.SourceQueues().Record(t.Context(), poll) == nil && strings.Contains(page("reader", "api/v1/queues"), `"due":true`)
 	})
-	for _, want := range []string{"<title>Nobody consumes shipping", "<h1>Nobody consumes shipping, and 3 messages wait in it", "<b>3</b>", "Check the consumer of shipping"} {
+	for _, want := range []string{"<title>Nobody consumes shipping", "<h1>Nobody consumes shipping, and 3 messages wait in it", "<b>3</b>", "Start the service that consumes it"} {
 		if !strings.Contains(page("reader", ""), want) {
 			t.Errorf("the overview does not say %q", want)
 		}

@@ -133,6 +133,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	page.addIncidents(overview.Incidents)
 	if rc.scopedStore.Whole() {
 		page.Doctor = new(reportOn(source, rc.doctorPolls()))
+		page.Doctor.DeferTo(page.State)
 		page.Doctor.Findings = findings.Explain(page.Doctor.Findings, page.Restraint())
 	}
 	if err != nil || rc.isAPI {

@@ -6,16 +6,29 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/flow"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
 )
 
 func TestQueuePage_has_the_doctors_report_only_for_those_who_see_all_queues(t *testing.T) {
 	s := newTeamSite(t)
 	facts := &doctor.Facts{Broker: &doctor.BrokerFacts{Survey: broker.Survey{Sources: []broker.SourceSurvey{{
-		Queue: "tasks", Ready: 3, Consumers: 1, Clients: []broker.Client{{Name: "<b>payroll"}}, Stuck: []string{"partition 4 stays at offset 2"},
+		Queue: "tasks", Ready: 3, Consumers: 1, Clients: []broker.Client{{Name: "<b>payroll"}},
+		PartitionAges: map[string]time.Duration{"4": time.Hour},
 	}}}}}
+	var watch flow.Watch
+	for _, at := range []time.Time{time.Now().Add(-flow.WatchTime), time.Now()} {
+		two := optional.Counted(2)
+		watch.Samples = append(watch.Samples, flow.Sample{
+			TakenAt: at, Ready: optional.Counted(3), Consumers: optional.Counted(1), Finished: two,
+			Partitions: []flow.Partition{{Name: "4", Owner: "payroll", Backlog: 3, Offset: two, Finished: two}},
+		})
+	}
+	facts.Broker.Watches = map[string]flow.Watch{"tasks": watch}
 	look := Look{Broker: "north", Facts: facts, Report: doctor.Examine(facts)}
 	read := func(user, path string) string {
 		s.Helper()
@@ -38,7 +51,7 @@ func TestQueuePage_has_the_doctors_report_only_for_those_who_see_all_queues(t *t
 			}
 		}
 	}
-	if page := read("root", ""); strings.Contains(page, "<b>payroll") || strings.Count(page, "did not move") != 1 {
+	if page := read("root", ""); strings.Contains(page, "<b>payroll") || strings.Count(page, "othing has been finished") != 1 {
 		t.Error(page)
 	}
 	const omitted = "a consumer may be stuck"

@@ -86,7 +86,7 @@ func TestIncident_of_a_queue_is_in_the_status_of_those_who_may_see_it(t *testing
 	s.see(3, 0, 0)
 	s.expect("stalled")
 	for queue, want := range map[string]string{
-		"orders":  "orders on main: Nobody consumes the queue, which has 3 messages. The oldest has waited 2 min. Check the consumer of orders",
+		"orders":  "orders on main: Nobody consumes the queue, which has 3 messages. The oldest has waited 2 min. Start the service that consumes it. If it is already running, see its log, and restart it",
 		"payroll": "",
 	} {
 		status, err := s.store.Within(queue).Status(t.Context())

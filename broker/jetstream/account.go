@@ -199,6 +199,22 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 	return queues, errors.Join(err, x.unlistedStreams(ctx))
 }
 
+// unreadStreams leaves out mirrors, which are copies.
+func (b *Broker) unreadStreams(ctx context.Context) (map[string]int64, error) {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return nil, err
+	}
+	streams, err := b.newAccountIndex(c).userStreams(ctx)
+	unread := map[string]int64{}
+	for _, s := range streams {
+		if s.State.Consumers == 0 && s.State.Msgs > 0 && s.Config.Mirror == nil {
+			unread[s.Config.Name] = int64(s.State.Msgs)
+		}
+	}
+	return unread, err
+}
+
 // SourcesOf is [Broker.Sources] for one stream, and asks about no other. It returns none if there is no such stream.
 func (b *Broker) SourcesOf(ctx context.Context, name string) (queues []string, err error) {
 	c, err := b.connection(ctx)

@@ -34,6 +34,7 @@ func (b *Broker) Tools() broker.Tools {
 			ReadSettings:     b.ReadSettings,
 			QueuesNamed:      b.QueuesNamed,
 			Sample:           b.Sample,
+			UnreadStreams:    b.unreadStreams,
 			FindParkedQueues: b.FindParkedQueues,
 			RetryPlace:       b.RetryPlace,
 			FindSuspects:     b.FindSuspects,

@@ -6,11 +6,13 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 	"github.com/holdfast-mq/holdfast/internal/driver/flow"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
@@ -49,6 +51,7 @@ func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts
 	}
 	drained := drainedParkedQueues(ctx, b, &survey)
 	c.countDeadLetters(ctx, b, &survey)
+	c.noteUnreadStreams(ctx, b, &survey)
 	ages := c.ParkedAges.ages(ctx, b, &survey, drained)
 	watches := c.watchQueuesWithWork(ctx, b, &survey)
 	return func(f *doctor.Facts) {
@@ -168,6 +171,22 @@ func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *br
 			survey.Unknown = append(survey.Unknown, "the dead letters in "+q.Name+": "+err.Error())
 		case depth.Messages > countAlreadyReported(survey, q): // otherwise the survey has reported them all
 			survey.DeadLetters[q.Name] = depth.Messages
+		}
+	}
+}
+
+// noteUnreadStreams keeps a stream whose only consumer is gone from passing for healthy. That is no finding, because a
+// stream may also be an archive. The list of queues has reported it if the streams cannot be listed.
+func (c GatherConfig) noteUnreadStreams(ctx context.Context, b Broker, survey *broker.Survey) {
+	list := queues.ToolsOf(b).UnreadStreams
+	if list == nil || !c.Discover || len(c.Service.Queues) > 0 {
+		return
+	}
+	unread, _ := list(ctx)
+	for _, name := range slices.Sorted(maps.Keys(unread)) {
+		if _, hasDeadLetters := survey.DeadLetters[name]; !hasDeadLetters && !isNamedForDeadLetters(name) {
+			survey.Unknown = append(survey.Unknown, fmt.Sprintf("whether somebody should read stream %q, which has %s and no consumer. The server deletes an idle one after its InactiveThreshold",
+				name, textfmt.Amount(unread[name], "message")))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // QueueReport says why one queue does not move, as far as the broker and the doctor (Holdfast's checks of a broker)
@@ -28,6 +29,8 @@ type QueueReport struct {
 
 	// Unwatched is true if the queue has messages, and nothing shows whether they move.
 	Unwatched bool `json:"unwatched,omitempty"`
+
+	paceLines int // how many of the first lines of Lagging say that messages are finished, but slowly or twice
 }
 
 // ForQueue makes the report about one queue from the facts that the doctor has gathered, and from its report about
@@ -55,7 +58,7 @@ func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) Qu
 	}
 	slices.SortStableFunc(r.Findings, worstFirst)
 	if facts.RabbitMQ != nil && slices.ContainsFunc(r.Findings, IsOfState) {
-		r.Lagging = nil
+		r.Lagging, r.paceLines = nil, 0
 	}
 	r.Lagging = append(r.Lagging, undelivered...)
 	return r
@@ -64,6 +67,15 @@ func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) Qu
 // Unchecked returns the report about a queue that the doctor could not examine at all.
 func Unchecked(why string) QueueReport {
 	return QueueReport{NotChecked: []string{"its consumers, and why it may not move: " + why}}
+}
+
+// DeferTo makes the report agree with the state that serve has found. That rests on more samples, on the consumers'
+// reports, and on failures that a broker only announces.
+func (r *QueueReport) DeferTo(state queuestate.State) {
+	r.Unwatched = r.Unwatched || !state.Well()
+	if state == queuestate.Failing || state == queuestate.Stuck {
+		r.Lagging, r.paceLines = r.Lagging[min(r.paceLines, len(r.Lagging)):], 0
+	}
 }
 
 // Worst returns the finding to show in full. It is nil if the findings only warn of settings that do no harm yet.

@@ -52,6 +52,9 @@ func (r *QueueReport) addDiagnosis(j *doctor.Judged) {
 		lines = append(lines, "But "+j.Alike+".")
 	}
 	r.Lagging = append(lines, r.Lagging...)
+	if j.Problem == queuestate.Slow || j.Problem == queuestate.Repeats {
+		r.paceLines = len(lines)
+	}
 }
 
 func (r *QueueReport) couldNotWatch(why string) {

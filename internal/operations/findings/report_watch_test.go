@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/operations/doctor"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // These make the samples of three kinds of broker. second is the time since the watch began.
@@ -175,5 +176,20 @@ func TestForQueue_advises_first_on_saving_what_a_loss_has_left(t *testing.T) {
 	})
 	if remedy := report.Worst().Remedy; remedy[0] != "Stop its consumers." || remedy[1] != "Reset the group." || len(report.Lagging) > 0 {
 		t.Errorf("%+v", report)
+	}
+}
+
+func TestAReport_does_not_contradict_what_serve_has_found(t *testing.T) {
+	for name, at := range map[string]func(int64) flow.Sample{
+		"well": func(s int64) flow.Sample { return acks(3, 1, s, 0) },
+		"slow": func(s int64) flow.Sample { return offsets(3610-s, s) },
+	} {
+		own, report := watched(watchOf(at), nil), watched(watchOf(at), nil)
+		if report.DeferTo(queuestate.Flowing); report.AllClear() != own.AllClear() || len(report.Lagging) != len(own.Lagging) {
+			t.Errorf("%s, beside flowing: %+v", name, report)
+		}
+		if report.DeferTo(queuestate.Failing); report.AllClear() != "" || len(report.Lagging) > 0 {
+			t.Errorf("%s, beside failing: %+v", name, report)
+		}
 	}
 }

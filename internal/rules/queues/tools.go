@@ -23,6 +23,9 @@ type Tools struct {
 	// names to show in its place, with the name itself first if that is one of them. Without any, the name is all.
 	QueuesNamed func(ctx context.Context, name string) ([]string, error)
 
+	// UnreadStreams returns the streams that have messages and no consumer at all, with their numbers of messages.
+	UnreadStreams func(ctx context.Context) (map[string]int64, error)
+
 	// ReadParkedAge is for a broker that shows the age of a message only by delivering it. It reads the parked queue of
 	// a source, and returns how much of its retention the oldest message has used up. It returns 0 if it finds none, and
 	// may do so without reading if none can have reached minAge. When ctx ends, it returns what it has found so far.

@@ -105,6 +105,13 @@ func TestMessagesThatArePutOff_alarm_only_if_nothing_else_succeeds(t *testing.T)
 				putOff(s, 3, 500)
 			}
 		}, nil, Unknown, ""},
+		"only dead endpoints have work at night": {func(s *site) {
+			putOff(s, max(0, min(faultAt+3-s.second, 1)), s.second%2)
+			if s.second < faultAt+120 {
+				s.ready += 5
+				s.finish(5)
+			}
+		}, nil, Unknown, ""},
 		"dead endpoints beside good ones": {func(s *site) {
 			putOff(s, max(0, min(faultAt+3-s.second, 1)), s.second%2)
 			s.ready += min(s.second%50, 1) ^ 1

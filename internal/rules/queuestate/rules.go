@@ -158,7 +158,7 @@ func (r *stateRules) causeOfFailures() (cause finding) {
 func (r *stateRules) nothingSucceeds() finding {
 	u, p := &r.track.Unsuccessful, r.track.putOff()
 	hasStalled := u.blocksManyKeys(p) && lasted(u.GrewSince, r.timer.limit, r.now)
-	isDue := r.seesSuccesses() && !r.hasRecentSuccess() && (u.keepsComing(p) || hasStalled)
+	isDue := r.seesSuccesses() && !r.hasRecentSuccess() && (u.keepsComing(p, !r.status.LastSuccess.IsZero()) || hasStalled)
 	if !isDue || p.behindKey == 0 && r.track.Progress.Run.hasLasted() { // the rule for failures counts the attempts
 		return finding{}
 	}

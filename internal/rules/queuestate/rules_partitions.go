@@ -117,7 +117,7 @@ func (s standstill) stoppedPartition() finding {
 		return s.unexplained()
 	default:
 		f = s.nothingFinished("")
-		f.advice = "Search the service's log for that offset. If a handler hangs, restart the service"
+		f.advice = fmt.Sprintf("Search the service's log for offset %d of partition %s. If a handler hangs, restart the service", p.position(), p.Name)
 		f.steps = []string{"If a batch outlasts max.poll.interval.ms, raise that, or lower max.poll.records."}
 	}
 	f.steps = append(f.steps, s.stepsToPark("If the log shows that it fails on the record again and again, see that one and park it:")...)

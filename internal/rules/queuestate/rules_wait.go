@@ -20,10 +20,14 @@ func (r *stateRules) withoutConsumer() finding {
 // suspectedDeparture is for a queue whose last consumer has just left. Its recent successes say nothing of the work that
 // waits now.
 func (r *stateRules) suspectedDeparture() finding {
-	if r.status.Consumers != 0 || !r.consumerHasJustLeft() || r.track.sample().Clients.Unlisted {
+	// A braked consumer leaves its queue too, and acknowledges what it gives back.
+	mayHaveLeft := r.consumerHasJustLeft() || r.track.putOff().failed > 0
+	if r.status.Consumers != 0 || !mayHaveLeft || r.track.sample().Clients.Unlisted {
 		return finding{}
 	}
-	return r.unconsumed()
+	f := r.unconsumed()
+	f.certainty = Possible
+	return f
 }
 
 func (r *stateRules) consumerHasJustLeft() bool {

@@ -15,6 +15,8 @@ type unsuccessful struct {
 	// These count the messages that were put off when the time began, the failed ones among those, and the most since.
 	PutOff, PutOffFailed, MostPutOff int64 `json:",omitempty"`
 
+	LastFailed int64 `json:",omitempty"` // the failed ones at the last poll
+
 	GrewSince, GrewAt time.Time `json:",omitzero"` // the first and the last poll that found more of them
 }
 
@@ -40,8 +42,10 @@ func (t *Track) followSuccesses(s step, isNew bool, now time.Time) {
 	case s.Done > 0 && !isNew && p.all()-u.PutOff >= max(failuresPerSuccess*s.Done, minFailures): // those may have come before the fault
 		u.Since, u.Failed = now, 0
 		u.MostPutOff, u.GrewSince, u.GrewAt = p.all(), now, now
-	case s.Done > 0 || isNew:
+	case isNew:
 		*u = unsuccessful{Since: now, PutOff: p.all(), PutOffFailed: p.failed, MostPutOff: p.all()}
+	case s.Done > 0: // what has failed in this step may have done so after the success
+		*u = unsuccessful{Since: now, PutOff: p.all(), PutOffFailed: min(p.failed, u.LastFailed), MostPutOff: p.all()}
 	default:
 		u.Since = earlier(u.Since, now)
 		u.Failed += s.Failed
@@ -50,12 +54,15 @@ func (t *Track) followSuccesses(s step, isNew bool, now time.Time) {
 			u.MostPutOff, u.GrewSince, u.GrewAt = p.all(), earlier(u.GrewSince, now), now
 		}
 	}
+	u.LastFailed = p.failed
 }
 
 // keepsComing reports whether new work has come for some time, and all of it was put off. One burst may just be for a
 // customer whose endpoint is dead.
-func (u *unsuccessful) keepsComing(p putOff) bool {
-	return p.all()-u.PutOff >= minFailures && u.GrewAt.Sub(u.GrewSince) >= failingDelay
+// If the service has worked since the last of its keys failed, work for just those keys says nothing against it.
+func (u *unsuccessful) keepsComing(p putOff, hasSeenSuccess bool) bool {
+	isOnlyForKnownKeys := hasSeenSuccess && p.failed <= u.PutOffFailed
+	return !isOnlyForKnownKeys && p.all()-u.PutOff >= minFailures && u.GrewAt.Sub(u.GrewSince) >= failingDelay
 }
 
 // blocksManyKeys reports whether so many keys have failed without a success between them that the service is at fault.

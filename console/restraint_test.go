@@ -51,7 +51,7 @@ func TestAPauseIsNamedAsTheCauseAndKeepsItsReason(t *testing.T) {
 		t.Helper()
 		for _, path := range []string{pageOfOrders, "doctor", "api/v1/queues"} {
 			got := page(path)
-			if strings.Contains(got, "no consumer, because anna has paused it") != isPaused || strings.Contains(got, "Start the service") == isPaused {
+			if strings.Contains(got, "3 messages, because anna has paused it") != isPaused || strings.Contains(got, "Start the service") == isPaused {
 				t.Errorf("/%s, with paused=%v: %s", path, isPaused, got)
 			}
 		}

@@ -132,16 +132,14 @@ func (c *Counter) countSource(ctx context.Context, listing queues.Listing, known
 	isTopicOrGone := depth.Retained || isAbsent(err)
 	sum.HasNoReader = isTopicOrGone
 	c.markUncounted(ctx, &sum, listing, isTopicOrGone)
-	if depth.Retained {
-		c.countUnread(ctx, &sum, listing.Source)
-	}
+	c.countUnread(ctx, &sum, listing.Source, depth)
 	return sum
 }
 
 // countUnread sets the numbers of a stream that has no consumer at all, so that all its messages wait for one.
-func (c *Counter) countUnread(ctx context.Context, sum *Contents, stream string) {
+func (c *Counter) countUnread(ctx context.Context, sum *Contents, stream string, depth broker.Depth) {
 	take := queues.ToolsOf(c.Driver).Sample
-	if take == nil {
+	if take == nil || !depth.Retained {
 		return
 	}
 	if sample, err := take(ctx, stream); err == nil && sample.HasNoReader {

@@ -37,15 +37,7 @@ func (q *Queue) advanceCounters(seen incident.Queue, deadLetters, sizeBefore int
 	limit, _ := q.limit()
 	poll := pollInfo{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}
 	s, finished := t.stepSince(last, poll)
-	onlyReportsShowWork := !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0
-	if onlyReportsShowWork {
-		finished = optional.Counted(reported.Done)
-		s.Done = reported.Done
-	}
-	if finished.Known() && q.reportsShowOnlyFailures() { // the acknowledgements were for retries
-		finished = optional.Counted(s.deadLetters)
-		s.Done, s.Failed = 0, s.Failed+s.Done
-	}
+	finished = q.correctByReports(&s, finished, reported)
 	isFirst := !t.isRecent(t.Waits.CountedAt, now)
 	t.updateWaits(s, finished, poll)
 	t.noteMark(last, now)
@@ -63,6 +55,20 @@ func (q *Queue) advanceCounters(seen incident.Queue, deadLetters, sizeBefore int
 	}
 	t.followSuccesses(s, isFirst || q.pauseIsEffective(now), now)
 	return s
+}
+
+// correctByReports lets the consumers' reports decide what the counters cannot. It returns the new count of the messages
+// that have left the queue for good.
+func (q *Queue) correctByReports(s *step, finished optional.Count, reported step) optional.Count {
+	switch {
+	case !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0: // only the reports show work
+		s.Done = reported.Done
+		return optional.Counted(reported.Done)
+	case finished.Known() && q.reportsShowOnlyFailures(): // the acknowledgements were for retries
+		s.Done, s.Failed = 0, s.Failed+s.Done
+		return optional.Counted(s.deadLetters)
+	}
+	return finished
 }
 
 // noteMark takes a mark that has changed as progress, on a broker that counts no acknowledgements.

@@ -142,7 +142,9 @@ func (g *retentionGuard) findExpiring(topic string, keeps retention) (logs []*pa
 		return nil, nil, err
 	}
 	expiring = make([]int64, len(logs))
-	if size := s.fetchSizer.storedSize(topic); keeps.bytes > 0 && size > 0 {
+	if keeps.bytes > 0 {
+		// A new owner has fetched no record if all wait in pages. It assumes the least size until one comes.
+		size := max(s.fetchSizer.storedSize(topic), 1)
 		for i, p := range logs {
 			expiring[i] = p.to - int64(safeShare*float64(keeps.bytes)/size)
 		}

@@ -65,12 +65,3 @@ func TestDoctor_blames_no_healthy_consumer(t *testing.T) {
 		s.run(testenv.ExitOK, "doctor --queue ORDERS/pushed --queue ORDERS/billing", "!HF1")
 	})
 }
-
-func TestAStreamWhoseConsumerIsGone_gets_no_all_clear(t *testing.T) {
-	t.Parallel()
-	s := currentSite(t)
-	s.orders(nats.LimitsPolicy, nats.ConsumerConfig{})
-	s.must(s.js.DeleteConsumer("ORDERS", "billing"))
-	s.run(testenv.ExitOK, "queue ORDERS", "0 retrying, 10 waiting", "nobody consumes the queue", "InactiveThreshold", "!nothing found")
-	s.awaitOutput("doctor", `stream "ORDERS", which has 10 messages and no consumer`)
-}

@@ -192,3 +192,14 @@ func TestASilentConnectionWithoutHeartbeats_is_named(t *testing.T) {
 		}
 	}
 }
+
+func TestAConsumerThatHangs_is_not_flowing_once_a_count_shows_that(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, func(s *site) { s.ready++; s.finish(1) })
+		const twoSnapshotsAndAPoll = 76
+		s.run(faultAt+twoSnapshotsAndAPoll, func(s *site) { s.ready++ })
+		if s.status.State.Well() {
+			t.Errorf("%s: %s", s.status.State, s.status.Reason)
+		}
+	})
+}

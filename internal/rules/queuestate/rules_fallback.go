@@ -94,6 +94,8 @@ func (r *stateRules) byEvidence() finding {
 		return finding{state: Idle, reason: "It has " + textfmt.Amount(s.DeadLetters, "message") + ", and its name suggests failures"}
 	case r.track.KeepsDeadLetters:
 		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
+	case r.hasStopped():
+		return r.waiting()
 	case s.DonePerMinute > 0 && s.Acknowledged:
 		return finding{state: Flowing, reason: "Its consumers acknowledge messages" + r.rejectionsClause()}
 	case s.DonePerMinute > 0:
@@ -132,6 +134,22 @@ func (r *stateRules) withWaitingWork() finding {
 	default:
 		return finding{state: Flowing, reason: "Messages leave the queue. Nothing says whether they succeed"}
 	}
+	return r.waiting()
+}
+
+// hasStopped reports whether a backlog has waited through the latest counts without a success. The rate of the last
+// minute still has earlier ones.
+func (r *stateRules) hasStopped() bool {
+	s, t := r.status, r.track
+	const minWait = settleTime / 2 // so that a message which has just come does not count
+	if !t.countsAcknowledgements() || s.LastSuccess.IsZero() || s.FailedPerMinute >= minFailures {
+		return false
+	}
+	return s.Wait() >= minWait && t.Baseline.At.Sub(s.LastSuccess) >= settleTime-minPollGap
+}
+
+// waiting is the finding for work that waits, if no rule names a cause.
+func (r *stateRules) waiting() finding {
 	f := finding{state: Unknown, isCalm: true, problem: Waiting, reason: "It has " + r.describeWaitingWork() + ". " + r.describeLastSuccess()}
 	if r.track.putOff().behindKey > 0 {
 		f.problem = BlockedKeys

@@ -16,7 +16,9 @@ import (
 // fallback always returns a state. What the samples suggest, but have not shown for long enough, goes with it.
 func (r *stateRules) fallback() finding {
 	f := r.byEvidence()
-	if r.track.KeepsDeadLetters || f.state == Failing || f.certainty == Certain || f.state == Unknown && !f.isCalm {
+	isConclusive := f.state == Failing || f.certainty == Certain
+	lacksNumbers := f.state == Unknown && !f.isCalm
+	if r.track.KeepsDeadLetters || isConclusive || lacksNumbers {
 		return f
 	}
 	switch suspected := r.suspicion(); {
@@ -55,7 +57,9 @@ func (r *stateRules) suspectedStandstill() finding {
 func (r *stateRules) suspectedExpiry() finding {
 	retention := r.track.sample().Setup.Retention
 	wasEmpty := slices.ContainsFunc(r.track.Progress.Steps, func(s step) bool { return s.Backlog == 0 })
-	if retention == 0 || retention > longWait || r.seesSuccesses() || !r.showsNoClient() || wasEmpty || r.sumOfSteps().Took < minWatch {
+	expiresSoon := retention != 0 && retention <= longWait
+	mayHaveConsumer := r.seesSuccesses() || !r.showsNoClient() || wasEmpty
+	if !expiresSoon || mayHaveConsumer || r.sumOfSteps().Took < minWatch {
 		return finding{}
 	}
 	f := r.stuck(r.timer.mostLate())

@@ -37,7 +37,9 @@ func (r *stateRules) fullLedger() finding {
 	}
 	isCutShort := r.track.isBrief && r.sumOfSteps().Took < delay // then the age of its first record rules that out
 	for _, p := range w.Partitions {
-		if lasted(p.FullSince, delay, w.CountedAt) && p.wait(w.CountedAt) >= delay || isCutShort && !p.FullSince.IsZero() && p.age > delay {
+		hasStayedFull := lasted(p.FullSince, delay, w.CountedAt) && p.wait(w.CountedAt) >= delay
+		isFullAndOld := !p.FullSince.IsZero() && p.age > delay
+		if hasStayedFull || isCutShort && isFullAndOld {
 			full = append(full, p)
 		}
 	}

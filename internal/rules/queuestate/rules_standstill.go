@@ -212,7 +212,8 @@ func (s standstill) sharedChannels() finding {
 func (s standstill) timedOut() finding {
 	setup := s.sample.Setup
 	cameBack := slices.ContainsFunc(s.track.Progress.Steps, func(one step) bool { return one.Taken < 0 && one.Grown == 0 })
-	if setup.TimeoutName == "" || !cameBack && s.sample.Repeating == 0 && s.sumOfSteps().Repeated == 0 || s.fillsSharedLimit() {
+	comeAgain := cameBack || s.sample.Repeating != 0 || s.sumOfSteps().Repeated != 0
+	if setup.TimeoutName == "" || !comeAgain || s.fillsSharedLimit() {
 		return finding{}
 	}
 	f := s.nothingFinished("The same messages come again")

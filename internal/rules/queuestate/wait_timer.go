@@ -91,7 +91,8 @@ func (w *waitTimer) hasNeverMoved(p queuePart) bool {
 		return false
 	}
 	stoodFor := w.stoodFor(p)
-	return w.track.isBrief && p.isBehindTransaction() || stoodFor >= minWatch && (p.partition == nil || max(stoodFor, p.partition.age) >= commitTime)
+	mayAwaitCommit := p.partition != nil && max(stoodFor, p.partition.age) < commitTime
+	return w.track.isBrief && p.isBehindTransaction() || stoodFor >= minWatch && !mayAwaitCommit
 }
 
 // standsStill reports whether p has messages, and none has left it for two thirds of the max wait. That time is at
